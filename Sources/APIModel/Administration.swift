@@ -113,9 +113,15 @@ public struct SwitchoverRequest: Sendable, Hashable, Codable {
     public var dryRun: Bool?
     /// Promotes a bridge's site although its rows are known to differ from the primary site's.
     public var acceptDifferences: Bool?
+    /// With `force`: moves the `AUTO_INCREMENT` counters and sequences of busy tables ahead before the first write. It
+    /// takes effect only if the request is sent to the agent of the site that takes over.
+    public var raiseCounters: Bool?
+    /// The `node.id` of the member that has forwarded the request. It is not part of the body.
+    public var origin: String?
 
     enum CodingKeys: String, CodingKey {
         case to, site, force
+        case raiseCounters = "raise_counters"
         case acceptDifferences = "accept_differences"
         case dryRun = "dry_run"
     }

@@ -83,11 +83,15 @@ public struct MemberStatus: Sendable, Hashable, Codable {
     /// Omitted unless the member has a delay, and has reported.
     public var delay: ApplyDelayStatus?
 
+    /// True for a witness that has no vote at present, and so has the role `learner`; otherwise omitted.
+    public var witness: Bool?
+
+    public var hasDatabase: Bool { role.hasDatabase && witness != true }
     /// Whether the member keeps its database behind the log.
     public var isDelayed: Bool { delay?.state.isInForce == true }
 
     enum CodingKeys: String, CodingKey {
-        case id, number, role, site, address, api, state, condition, rebuild, software, writable, delay
+        case id, number, role, site, address, api, state, condition, rebuild, software, writable, delay, witness
         case mayBeWritable = "may_be_writable"
         case lagSeconds = "lag_s"
         case copiedAt = "copied_at"

@@ -6,8 +6,19 @@ extension ClusterStatus {
         let working = members.count { $0.isHealthy }
         // A member whose data differs still does its job.
         let differing: Int = members.count { $0.condition?.isDifference == true }
-        return (bridge == true ? bridgeHealth(working) : clusterHealth(working))
-            + " \(working + differing) of \(members.count) members work."
+        return health + " \(working + differing) of \(members.count) members work."
+    }
+
+    /// The first sentence of the ``summary``.
+    public var health: String {
+        let working: Int = members.count { $0.isHealthy }
+        return bridge == true ? bridgeHealth(working) : clusterHealth(working)
+    }
+
+    /// The agent of a bridge's primary site. Without a witness, that is the only voter, also while it is offline.
+    public var primarySite: MemberStatus? {
+        let voters: [MemberStatus] = members.filter(\.role.votes)
+        return members.first { $0.id == primaryID } ?? (voters.count == 1 ? voters.first : nil)
     }
 
     /// Describes which site is primary and which could take over; nil if there is one site, or voters at several.
@@ -44,15 +55,15 @@ extension ClusterStatus {
     private func bridgeHealth(_ working: Int) -> String {
         guard let leaderID, let primary = members.first(where: { $0.id == primaryID ?? leaderID }) else {
             guard let fenced = members.first(where: { $0.id == primaryID && $0.writable == false }) else {
-                return "No leader: nothing crosses the bridge."
+                return "No primary site: nothing crosses the bridge."
             }
-            return "No leader: writes fail at \(fenced.siteName), the primary site."
+            return "No majority of the agents: writes fail at \(fenced.siteName), the primary site."
         }
-        if primary.role == .witness { return "No writes: no site can take over yet, so the witness leads." }
+        if primary.role == .witness { return "No writes: no site can take over yet." }
         let source = primary.siteName
         if primary.state == .offline { return "No contact with \(source), the primary site: nothing new arrives." }
         // The primary site's agent reports it as writable only while it is the leader, even if its Galera nodes are.
-        if primary.id != leaderID { return "No leader at \(source), the primary site: nothing crosses the bridge." }
+        if primary.id != leaderID { return "No shipping at \(source), the primary site: nothing crosses the bridge." }
         if primary.mayBeWritable == true {
             return "No contact with the Galera nodes of \(source), the primary site: nothing crosses the bridge."
         }
@@ -70,7 +81,7 @@ extension ClusterStatus {
         if !primary.isHealthy {
             return "Degraded: applications write at \(source), but not all writes cross the bridge."
         }
-        if let late = members.first(where: { $0.role.hasDatabase && !$0.isHealthy }) {
+        if let late = members.first(where: { $0.hasDatabase && !$0.isHealthy }) {
             let trouble: String =
                 if late.condition?.code == .standbyWrite {
                     "has writes of its own"
@@ -132,6 +143,9 @@ extension MemberHealthProblem {
 
 extension MemberStatus {
     var siteName: String { site.isEmpty ? id : site.hasPrefix("site") ? site : "site \(site)" }
+
+    /// The name by which commands address the member's site.
+    public var siteLabel: String { site.isEmpty ? id : site }
 
     /// A lagging member counts as healthy. One with a full disk does not: it serves reads but accepts no data.
     var isHealthy: Bool { (state == .active || state == .lagging) && (condition == nil || condition?.full == true) }

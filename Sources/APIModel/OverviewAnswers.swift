@@ -15,13 +15,8 @@ struct BridgeAnswers: OverviewAnswers {
     let details: [String: ClusterOverview.MemberDetails]
     let failoverTime: Duration
 
-    /// Without a witness, the primary site's agent is the only voter.
-    var primary: MemberStatus? {
-        let voters: [MemberStatus] = cluster.members.filter(\.role.votes)
-        return cluster.members.first { $0.id == cluster.primaryID } ?? (voters.count == 1 ? voters.first : nil)
-    }
-
-    private var standbys: [MemberStatus] { cluster.members.filter { $0.role.hasDatabase && $0.id != primary?.id } }
+    var primary: MemberStatus? { cluster.primarySite }
+    private var standbys: [MemberStatus] { cluster.members.filter { $0.hasDatabase && $0.id != primary?.id } }
     private var hasWitness: Bool { cluster.members.contains { $0.role == .witness } }
 
     private var hasMajority: Bool {

@@ -18,6 +18,8 @@ package struct CertificateEnrolmentClient {
     private static let retryPeriod = Duration.seconds(10)
     private static let retryDelay = Duration.milliseconds(500)
     private static let requestTimeout = Duration.seconds(15)
+    /// Reading the sizes of very many tables takes this long.
+    private static let surveyTimeout: Duration = .seconds(130)
 
     package init(configuration: Configuration, clock: any NodeClock, logger: Logger) {
         self.configuration = configuration
@@ -38,7 +40,9 @@ package struct CertificateEnrolmentClient {
         let id = configuration.node.id
         let enrolment = PeerRequest.Enrolment(
             secret: token.secret, request: try NodeCSR.make(node: id, hosts: hosts, keyPEM: key))
-        let issued = try await ask(enrolment, address, token)
+        guard case .certificate(let issued) = try await ask(enrolment, address, token) else {
+            throw Self.unexpectedAnswer(from: address)
+        }
         let texts = TLSMaterial.PEMContents(ca: issued.ca, certificate: issued.certificate, privateKey: key)
         do {
             if let problem = try TLSMaterial(texts).problem(node: id, now: clock.date) { throw problem }
@@ -51,6 +55,19 @@ package struct CertificateEnrolmentClient {
         logger.notice("this node has its certificate", metadata: ["file": "\(files.certificate)"])
     }
 
+    /// Asks the member that issued the token to describe its bridge. The token stays unused.
+    package func invitation(at address: String, token: JoinToken) async throws -> BridgeInvitation {
+        var preview: PeerRequest.Enrolment = PeerRequest.Enrolment(secret: token.secret, request: "")
+        preview.isPreview = true
+        guard case .invitation(let invitation) = try await ask(preview, address, token, timeout: Self.surveyTimeout)
+        else { throw Self.unexpectedAnswer(from: address) }
+        return invitation
+    }
+
+    private static func unexpectedAnswer(from address: String) -> AgentError {
+        AgentError("\(address) sent an unexpected answer to the token; run the same release on both hosts")
+    }
+
     /// Returns the private key from an interrupted enrolment, or generates one.
     private func ownKey() throws -> String {
         if let key = FileManager.default.text(atPath: files.privateKey) { return key }
@@ -61,31 +78,25 @@ package struct CertificateEnrolmentClient {
     }
 
     private func ask(
-        _ enrolment: PeerRequest.Enrolment, _ address: String, _ token: JoinToken
-    ) async throws -> PeerAnswer.IssuedCertificate {
+        _ enrolment: PeerRequest.Enrolment, _ address: String, _ token: JoinToken, timeout: Duration = requestTimeout
+    ) async throws -> PeerAnswer {
         let payload = try ByteBuffer(json: PeerRequest.enrol(enrolment))
         let deadline = clock.now + Self.retryPeriod
         while true {
             do {
                 let answer = try await CertificatePinnedRequest.send(
-                    payload, to: address, authority: token.authority, timeout: Self.requestTimeout,
+                    payload, to: address, authority: token.authority, timeout: timeout,
                     on: NodeLoop.eventLoop
                 ).get()
-                switch try answer.decodeJSON(PeerAnswer.self) {
-                case .certificate(let issued): return issued
-                case .refused(let reason): throw AgentError("\(address) refuses: \(reason)")
-                case .tryLater(let reason): throw AgentError("\(address): \(reason)")
-                case .welcome, .done, .askLeader, .baseline, .checks, .accounts, .session, .recovery, .orphans,
-                    .formation, .addresses, .summary:
-                    throw AgentError(
-                        """
-                        \(address) sent an unexpected answer to the request for a certificate; run the same release on \
-                        both hosts
-                        """)
-                }
+                let decoded: PeerAnswer = try answer.decodeJSON(PeerAnswer.self)
+                if case .refused(let reason) = decoded { throw AgentError("\(address) refuses: \(reason)") }
+                if case .tryLater(let reason) = decoded { throw AgentError("\(address): \(reason)") }
+                return decoded
             } catch let error as PeerNetworkError {
                 guard error.code != .refused, clock.now < deadline else {
-                    throw AgentError("\(address) gave no certificate: \(error)")
+                    let failure: String =
+                        enrolment.isPreview == true ? "does not take the token" : "gave no certificate"
+                    throw AgentError("\(address) \(failure): \(error)")
                 }
             }
             try await clock.sleep(for: Self.retryDelay)

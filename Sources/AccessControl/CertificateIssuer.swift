@@ -40,6 +40,15 @@ package struct CertificateIssuer: Sendable {
         }
     }
 
+    /// Checks a join token without using it up. Throws the reason if it is not valid.
+    ///
+    /// - Returns: The only node that may use the token, or nil for any new node; and the node that has used it.
+    package func bearers(ofSecret secret: [UInt8]) async throws -> (node: String?, usedBy: String?) {
+        try await threads.runIfActive {
+            try JoinTokenStore(folder: files.tokens).bearers(ofSecret: secret, now: clock.date)
+        }
+    }
+
     /// Renews the certificate of `member`. The caller must have authenticated as that member.
     package func renew(_ member: String, _ text: String, isWanted: Bool) async -> PeerAnswer {
         do {
@@ -127,6 +136,14 @@ package struct JoinTokenStore: Sendable {
     func hasTokens(now: Date = Date()) -> Bool {
         prune(now: now)
         return !names().isEmpty
+    }
+
+    /// A used token passes too, because its bearer may be repeating an interrupted join.
+    func bearers(ofSecret secret: [UInt8], now: Date) throws -> (node: String?, usedBy: String?) {
+        guard let entry = try load(JoinToken.digest(of: secret)), now <= entry.expires else {
+            throw AgentError("the token is unknown here, or has expired")
+        }
+        return (entry.node, entry.usedBy)
     }
 
     /// Redeems a join token, and durably marks it as used.

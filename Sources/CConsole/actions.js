@@ -42,8 +42,8 @@ const actions = {
     button: 'Fail over',
     command: 'sudo wolfscale failover',
     commandHost: member,
-    path: 'cluster/switchover',
-    body: {to: member, force: true},
+    path: `cluster/switchover?site=${encodeURIComponent(member)}`,
+    body: {to: member, force: true, raise_counters: true},
     done: () => `The failover to ${site} has begun. The line "Writes" shows when that site takes them.`,
   }),
   rebuild: member => ({

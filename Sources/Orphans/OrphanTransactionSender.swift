@@ -131,7 +131,7 @@ package struct OrphanTransactionSender {
                 "\(leader) answers: \(reason)".addingRemedy(
                     "Check the primary with `wolfscale status`, and run the command again"))
         case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .accounts, .session, .recovery, .formation,
-            .addresses, .summary:
+            .addresses, .summary, .invitation:
             throw AgentError("\(leader) sent an unexpected answer; run the same release on both hosts")
         }
     }

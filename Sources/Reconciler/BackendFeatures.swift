@@ -41,6 +41,8 @@ package protocol ServerRepairOperations: AnyObject, Sendable {
 /// The repair commands of a database that the agent reaches only by SQL.
 @NodeLoop
 package protocol SiteRepairOperations: AnyObject, Sendable {
+    func repairPlan(hasPendingOrphans: Bool) -> SiteRepairPlan
+    var raisedCounters: RaisedCounters { get }
     func retryBridge(acceptingOrphans: Bool) async throws(AdministrationError) -> BridgeRetryResult
     func setService(_ request: NodeServiceRequest) async throws(AdministrationError) -> GaleraNodeStatus
     func reloadSite(_ request: SiteReloadRequest) async throws(AdministrationError) -> SiteDataReloadStatus

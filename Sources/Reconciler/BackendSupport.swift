@@ -92,3 +92,11 @@ package func administer<Value>(_ body: @NodeLoop () async throws -> Value) async
 package func refusing<Value>(_ body: @NodeLoop () async throws -> Value) async throws(AdministrationError) -> Value {
     do { return try await body() } catch { throw error as? AdministrationError ?? .refused(reason: "\(error)") }
 }
+
+extension Membership {
+    /// The member with this `node.id`, or else the agent of the site with this name. A witness comes last, because it
+    /// may share a site's name.
+    package func agent(named name: String) -> Member? {
+        self[id: name] ?? members.first { $0.site == name && $0.galera != nil } ?? members.first { $0.site == name }
+    }
+}

@@ -87,6 +87,7 @@ package final class ClusterStatusReporter: NodeComponent {
         }
         (status.appliedLSN, status.copiedAt, status.software) = (report?.applied, report?.copiedAt, report?.software)
         status.delay = report?.delay
+        if member.isWitness, member.role != .witness { status.witness = true }
         guard status.state != .offline else {
             let since = clock.date.addingTimeInterval(-Double(status.lastContactMS ?? 0) / 1_000).formatted(.iso8601)
             var condition: MemberHealthProblem = MemberHealthProblem(offlineProblem(of: member), since: since)

@@ -154,9 +154,11 @@ package final class LeadershipCoordinator: NodeComponent, LeaderCandidacy {
         await backend?.prepareHandover()
         let begun = clock.now
         if let obstacle = await switchover(to: target, abandoning: abandoning) {
-            throw .refused(
-                reason: "leadership stays here: \(obstacle.text)".addingRemedy(
-                    "Check the members with `wolfscale members`, and try again"))
+            let (outcome, check): (String, String) =
+                cluster.membership.isBridge
+                ? ("the primary site stays as it is", "the sites with `wolfscale status`")
+                : ("leadership stays here", "the members with `wolfscale members`")
+            throw .refused(reason: "\(outcome): \(obstacle.text)".addingRemedy("Check \(check), and try again"))
         }
         guard let leader = await writableLeader(within: timeouts.promotion) else {
             throw .timedOut(reason: "the leader stepped down, and there is no new one yet; see `wolfscale status`.")

@@ -152,7 +152,16 @@ package final class OrphanTransactionService: NodeComponent {
 
     package func list() async throws -> [OrphanExportSummary] {
         try await site?.awaitExport()
-        return try await threads.runIfActive { [parent = orphanDirectory] in
+        return try await storedExports()
+    }
+
+    /// Whether an export waits for a decision. Unlike ``list()``, it does not wait for one that is still to be made.
+    package func hasPendingExport() async throws -> Bool {
+        try await storedExports().contains(where: \.state.isPending)
+    }
+
+    private func storedExports() async throws -> [OrphanExportSummary] {
+        try await threads.runIfActive { [parent = orphanDirectory] in
             try OrphanExportFolder.all(in: parent).map(\.summary)
         }
     }

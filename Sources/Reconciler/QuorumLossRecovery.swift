@@ -100,25 +100,15 @@ package final class QuorumLossRecovery: NodeComponent {
                     : "the witness \(ahead.id) has more of the log than this node, and no database. If no other member can be brought "
                         + "back, stop its agent and name it as lost")
         }
-        let (gtid, time) = lastTransaction()
+        let (gtid, time): (GTIDPosition, String?) = cluster.log.lastTransaction
         return QuorumRecoveryPlan(
-            node: identity.nodeID, lastLSN: cluster.last, gtid: gtid, lastWrittenAt: time,
+            node: identity.nodeID, lastLSN: cluster.last, gtid: gtid.description, lastWrittenAt: time,
             absent: others.filter { other in !present.contains { $0.number == other.number } }.map { member in
                 let report = cluster.reports[member.number]
                 return QuorumRecoveryPlan.AbsentMember(
                     id: member.id, role: member.role, lastLSN: report?.content.last,
                     silentForSeconds: report.map { clock.now.duration(since: $0.at) / .seconds(1) })
             }, present: present.map(\.id))
-    }
-
-    private func lastTransaction() -> (gtid: String, time: String?) {
-        let log = cluster.log
-        do {
-            let gtid = try log.state(through: log.last).position.description
-            let header = log.last >= log.first ? try log.headers(from: log.last, limit: 1).last : nil
-            let time = header?.appendedMs.map { Date(timeIntervalSince1970: Double($0) / 1_000).formatted(.iso8601) }
-            return (gtid, time)
-        } catch { return ("", nil) }
     }
 
     /// Makes this node the only voter, in a new era of Raft terms. The other members become learners until they have
@@ -136,5 +126,18 @@ package final class QuorumLossRecovery: NodeComponent {
             membership.arbiter = nil
             try consensus.forceMembership(membership)
         } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
+    }
+}
+
+extension Log {
+    /// The position at the end of the log, and when its last entry was written (RFC 3339). This blocks briefly.
+    package var lastTransaction: (position: GTIDPosition, time: String?) {
+        do {
+            let header = last >= first ? try headers(from: last, limit: 1).last : nil
+            let time: String? = header?.appendedMs.map {
+                Date(timeIntervalSince1970: Double($0) / 1_000).formatted(.iso8601)
+            }
+            return (try state(through: last).position, time)
+        } catch { return (GTIDPosition(), nil) }
     }
 }

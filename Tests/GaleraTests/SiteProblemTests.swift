@@ -23,16 +23,13 @@ import Testing
         #expect(find(fed, isSource: false) == nil)
     }
 
-    @Test func repairIsAdvisedOnlyForAStandbySite() {
-        func advice(isSource: Bool) -> String? {
-            find(isSource ? running : fed, isSource: isSource) {
-                $0.member = "bridge-a"
-                $0.noNodeReason = "a1 is mismatched"
-                $0.otherCluster = ["a1"]
-            }?.advice
+    @Test func repairIsAdvisedWithTheSite() {
+        let renamed: Problem? = find(fed, isSource: false) {
+            $0.member = "bridge-a"
+            $0.noNodeReason = "a1 is mismatched"
+            $0.otherCluster = ["a1"]
         }
-        #expect(advice(isSource: false)?.hasPrefix("run `wolfscale repair bridge-a` to resume") == true)
-        #expect(advice(isSource: true)?.hasPrefix("run `wolfscale bridge retry` there") == true)
+        #expect(renamed?.advice?.hasPrefix("run `wolfscale repair bridge-a` to resume") == true)
         let stray: Problem? = find(fed, isSource: false) {
             $0.member = "bridge-a"
             $0.strayWrite = GTID("2-1-7")

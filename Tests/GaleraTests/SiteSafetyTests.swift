@@ -18,7 +18,7 @@ func nativeChannel(from source: String, id: Int, isRunning: Bool = true, _ colum
 }
 
 /// A one-node site with data. Site 1 is `a:3306` with server id 10, and site 2 is `b:3306` with server id 20.
-private func site(
+func siteSummary(
     _ domain: UInt32, channels: [NativeChannel] = [], replicas: [UInt32] = [], logged: String = "",
     replicated: String = ""
 ) -> SiteSummary {
@@ -35,7 +35,8 @@ private func site(
 
 @Suite struct SiteSafetyTests {
     private func reloadObstacle(_ channel: NativeChannel) -> String? {
-        SiteSafetyRules.obstacle(toReloading: site(2).topology, from: site(1, channels: [channel]).topology)
+        SiteSafetyRules.obstacle(
+            toReloading: siteSummary(2).topology, from: siteSummary(1, channels: [channel]).topology)
     }
 
     @Test(arguments: [true, false]) func everyChannelIntoTheSourceBlocksAReload(isRunning: Bool) {
@@ -67,16 +68,19 @@ private func site(
     }
 
     @Test func aNodeThatWasNeverSeenBlocksAReload() {
-        var source = site(1).topology
+        var source = siteSummary(1).topology
         source.unsurveyed = ["a2:3306"]
-        #expect(SiteSafetyRules.obstacle(toReloading: site(2).topology, from: source)?.contains("a2:3306") == true)
+        #expect(
+            SiteSafetyRules.obstacle(toReloading: siteSummary(2).topology, from: source)?.contains("a2:3306") == true)
     }
 
     @Test func aSourceIsRecognisedOnlyByEvidenceThatAgrees() {
         func route(_ channel: NativeChannel, replicas: [UInt32]) -> SiteTopology.Route? {
             SiteTopology.Route.allCases.first {
-                !site(2, channels: [channel]).topology.channels(from: site(1, replicas: replicas).topology, by: [$0])
-                    .isEmpty
+                !siteSummary(2, channels: [channel]).topology.channels(
+                    from: siteSummary(1, replicas: replicas).topology, by: [$0]
+                )
+                .isEmpty
             }
         }
         #expect(route(nativeChannel(from: "a", id: 10), replicas: []) == .direct)
@@ -87,15 +91,15 @@ private func site(
     }
 
     @Test func aSiteInProductionDoesNotJoinAsAStandby() {
-        var (empty, busy) = (site(1), site(2))
+        var (empty, busy) = (siteSummary(1), siteSummary(2))
         (empty.contents, busy.isTakingWrites) = (SiteContents(), true)
-        let fed = site(1, channels: [nativeChannel(from: "b", id: 20)])
-        for (var applicant, primary) in [(site(2), empty), (busy, site(1)), (site(2), fed)] {
+        let fed = siteSummary(1, channels: [nativeChannel(from: "b", id: 20)])
+        for (var applicant, primary) in [(siteSummary(2), empty), (busy, siteSummary(1)), (siteSummary(2), fed)] {
             #expect(SiteSafetyRules.obstacle(toAdmitting: applicant, to: primary, of: "a") != nil)
             applicant.isWritable = false
             #expect(SiteSafetyRules.obstacle(toAdmitting: applicant, to: primary, of: "a") == nil)
         }
-        #expect(SiteSafetyRules.obstacle(toAdmitting: site(2, replicated: "1-10-5"), to: fed, of: "a") == nil)
+        #expect(SiteSafetyRules.obstacle(toAdmitting: siteSummary(2, replicated: "1-10-5"), to: fed, of: "a") == nil)
     }
 
     @Test func aChannelsNameCannotBecomeSQL() {
@@ -107,7 +111,8 @@ private func site(
 @Suite struct SiteAdoptionPlanTests {
     private func plan(_ standby: SiteSummary, channel: String? = nil) throws -> SiteAdoptionPlan {
         try SiteAdoptionPlan(
-            standby: standby, primary: site(1, logged: "0-10-50,1-10-100"), SiteAdoptionRequest(channel: channel),
+            standby: standby, primary: siteSummary(1, logged: "0-10-50,1-10-100"),
+            SiteAdoptionRequest(channel: channel),
             isNew: true)
     }
 
@@ -118,26 +123,26 @@ private func site(
     private let stopped = nativeChannel(from: "a", id: 10, isRunning: false)
 
     @Test func aStoppedChannelIsStartedOnlyIfTheLogCannotContinue() throws {
-        let plan = try plan(site(2, channels: [stopped], replicated: "1-10-90"))
+        let plan = try plan(siteSummary(2, channels: [stopped], replicated: "1-10-90"))
         #expect(try plan.catchUpChannel(isInLog: true) == nil)
         #expect(try plan.catchUpChannel(isInLog: false)?.source == "a:3306")
     }
 
     @Test func ownWritesInASharedDomainAreNoPosition() throws {
-        let plan = try plan(site(2, channels: [stopped], logged: "1-10-90,1-20-95", replicated: "1-10-90"))
+        let plan = try plan(siteSummary(2, channels: [stopped], logged: "1-10-90,1-20-95", replicated: "1-10-90"))
         #expect(plan.received == GTID("1-10-90"))
         #expect(try plan.catchUpChannel(isInLog: true) != nil)
     }
 
     @Test func aNodeWithoutItsGTIDSettingsBlocksTheAdoption() {
-        var standby = site(2, channels: [stopped])
+        var standby = siteSummary(2, channels: [stopped])
         standby.unpreparedNodes = ["b2"]
         #expect(refusal(standby).contains("b2 has lost its GTID settings"))
     }
 
     @Test func whatEndsWithTheChannelIsNamedBeforehand() throws {
-        var standby = site(2, channels: [nativeChannel(from: "a", id: 10, ["SQL_Delay": "3600"])])
-        var primary = site(1, channels: [nativeChannel(from: "erp", id: 30)])
+        var standby = siteSummary(2, channels: [nativeChannel(from: "a", id: 10, ["SQL_Delay": "3600"])])
+        var primary = siteSummary(1, channels: [nativeChannel(from: "erp", id: 30)])
         primary.topology.nodes[0].waitsForOneReplica = true
         func plan() throws -> SiteAdoptionPlan {
             try SiteAdoptionPlan(standby: standby, primary: primary, SiteAdoptionRequest(), isNew: true)
@@ -150,23 +155,23 @@ private func site(
     }
 
     @Test func anEmptySiteWithThePrimarysDomainIsNotUpToDate() throws {
-        var standby = site(2, logged: "1-10-90")
+        var standby = siteSummary(2, logged: "1-10-90")
         standby.contents = SiteContents()
         #expect(standby.isInUse)
         #expect(try !plan(standby).isPositionExact)
     }
 
     @Test func eachRefusalNamesTheWayOn() {
-        #expect(refusal(site(2, channels: [stopped, stopped])).contains("Start the one that ran last"))
-        #expect(refusal(site(2, replicated: "0-10-40")).contains("--from"))
-        #expect(refusal(site(2)).contains("bridge reload") && !refusal(site(2)).contains("--from"))
+        #expect(refusal(siteSummary(2, channels: [stopped, stopped])).contains("Start the one that ran last"))
+        #expect(refusal(siteSummary(2, replicated: "0-10-40")).contains("--from"))
+        #expect(refusal(siteSummary(2)).contains("bridge reload") && !refusal(siteSummary(2)).contains("--from"))
     }
 
     @Test func channelsOfThirdServersStay() throws {
         let others = ["erp", "dr"].map { nativeChannel(from: $0, id: 30, ["Connection_name": $0]) }
-        #expect(try plan(site(2, channels: others + [stopped])).inbound.map(\.name) == [""])
-        #expect(refusal(site(2, channels: others)).contains("--channel"))
-        let named = try plan(site(2, channels: others, replicated: "1-10-100"), channel: "dr")
+        #expect(try plan(siteSummary(2, channels: others + [stopped])).inbound.map(\.name) == [""])
+        #expect(refusal(siteSummary(2, channels: others)).contains("--channel"))
+        let named = try plan(siteSummary(2, channels: others, replicated: "1-10-100"), channel: "dr")
         #expect(try named.catchUpChannel(isInLog: true)?.name == "dr", "a marker has to prove its origin")
     }
 }

@@ -138,7 +138,7 @@ import Testing
         try await ModelBridge.with { bridge, a, b in
             for node in a.nodes { node.kill() }
             try await bridge.wait("a reports its problem") { a.backend.problem != nil }
-            await bridge.expectRefusal("`wolfscale switchover --force` on db2", .init(to: "db2"), at: a)
+            await bridge.expectRefusal("`wolfscale failover` on db2", .init(to: "db2"), at: a)
             let result = try await bridge.switchOver(.init(to: "db2", force: true), at: a)
             #expect(result.leaderID == "db2" && result.term.era == 0 && b.isWritable)
         }
@@ -149,10 +149,10 @@ import Testing
             a.cluster.subscribe { _ in #expect(a.isWritable && a.voters == ["db1"]) }
             #expect(try await bridge.switchOver(.init(dryRun: true), at: a).leaderID == "db2")
             #expect(try await b.backend.switchover(.init(force: true)) == nil, "a reachable leader decides")
-            await bridge.expectRefusal("no member db9", .init(to: "db9"), at: a)
-            await bridge.expectRefusal("no member has node.site", .init(site: "c"), at: a)
-            await bridge.expectRefusal("leads already", .init(to: "db1"), at: a)
-            await bridge.expectRefusal("`wolfscale switchover --to db2`", .init(force: true), at: a)
+            await bridge.expectRefusal("no site db9", .init(to: "db9"), at: a)
+            await bridge.expectRefusal("no site c", .init(site: "c"), at: a)
+            await bridge.expectRefusal("is the primary already", .init(to: "db1"), at: a)
+            await bridge.expectRefusal("`wolfscale switchover db2`", .init(force: true), at: a)
             a.nodes[2].isCutOffFromAgent = true
             await bridge.clock.run(for: .seconds(5))
             await bridge.expectRefusal("the agent cannot fence it", .init(), at: a)
@@ -174,8 +174,8 @@ import Testing
             try await bridge.lose(a)
             await bridge.expectRefusal("db2 does not answer", .init(), at: a)
             await bridge.expectRefusal("is the primary already", .init(force: true), at: a)
-            await bridge.expectRefusal("`wolfscale switchover --force` on db2", .init(), at: b)
-            await bridge.expectRefusal("`wolfscale switchover --force` there", .init(to: "db1", force: true), at: b)
+            await bridge.expectRefusal("`wolfscale failover` on db2", .init(), at: b)
+            await bridge.expectRefusal("`wolfscale failover` there", .init(to: "db1", force: true), at: b)
             for node in b.nodes { node.kill() }
             await bridge.clock.run(for: .seconds(2))
             await bridge.expectRefusal("b1.invalid:3306 is unreachable", .init(force: true), at: b)

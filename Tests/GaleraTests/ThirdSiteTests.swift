@@ -33,6 +33,38 @@ import Testing
         }
     }
 
+    /// The log still has the removed site's transactions, so a copy needs a position in its GTID domain.
+    @Test func aSiteIsReloadedAfterAFormerPrimarySiteWasRemoved() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, b in
+            let c: ModelSite = bridge.sites[2]
+            try await bridge.commit(1, at: a)
+            try await bridge.switchOver(SwitchoverRequest(), at: b)
+            try await bridge.settle()
+            a.kill()
+            let baseline = b.cluster.membership.galeraBaseline
+            let member = try #require(b.cluster.membership[id: a.id])
+            let logged = try await b.cluster.position(through: b.cluster.last)
+            try await b.node.consensus.members.apply(b.cluster.membership.retiring(member, logged: logged))
+            #expect(b.cluster.membership.galeraBaseline == baseline)
+            try b.insert(2)
+            _ = try await c.backend.reloadSite(SiteReloadRequest())
+            try await bridge.wait("c is reloaded") { c.backend.reloadStatus.state == .finished }
+            try b.insert(3)
+            try await bridge.wait("c has every row") { c.galera.rows.keys.sorted() == [0, 1, 2, 3] }
+            #expect(c.state == .replica)
+        }
+    }
+
+    @Test func aSwitchoverWithoutANameMovesToTheSiteAtWhichItIsRun() async throws {
+        try await ModelBridge.with(ModelBridge.Layout(sizes: [1, 1, 1])) { bridge, a, b in
+            let c: ModelSite = bridge.sites[2]
+            #expect(try await bridge.switchOver(SwitchoverRequest(), at: c).leaderID == c.id)
+            try await bridge.settle()
+            // `--to` takes a site's name too.
+            #expect(try await bridge.switchOver(SwitchoverRequest(to: "b"), at: a).leaderID == b.id)
+        }
+    }
+
     @Test func aWitnessWithoutAVoteDoesNotDegradeADelayedBridge() async throws {
         try await ModelBridge.simulate(ModelBridge.Layout(sizes: [1, 1], hasWitness: true)) { configuration in
             if configuration.node.site == "b" { configuration.replication.delaySeconds = 100 }

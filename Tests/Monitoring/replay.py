@@ -52,7 +52,7 @@ class Handler(BaseHTTPRequestHandler):
 
 
 def check_failover_button(page: Browser, agent: RecordedAgent) -> None:
-    failover = {"to": "bridge-b", "force": True}
+    failover = {"to": "bridge-b", "force": True, "raise_counters": True}
     page.click('[data-action="failover"]')
     wait("the page shows the risk", lambda: page.text("dialog .risk") == "Some writes will be missing.", 30)
     assert agent.posted == [failover | {"dry_run": True}], agent.posted

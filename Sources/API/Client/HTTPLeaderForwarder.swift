@@ -4,11 +4,15 @@ import Hummingbird
 import NIOCore
 import NIOHTTP1
 
-/// Forwards a request to the leader's API and relays the response. A request is forwarded at most once.
+/// Forwards a request to the API of the leader, or of the site that it names, and relays the response. A request goes to
+/// each of them at most once.
 struct HTTPLeaderForwarder: Sendable {
     static let responseBytesMax = 1 << 20
     /// Added to the forwarding timeout, so that the leader times out first and its response still arrives.
     static let margin = Duration.seconds(2)
+    /// The limits of a request that names a site. Applying orphans can take hours, and a page of them has rows.
+    private static let siteTimeout: Duration = .seconds(86_400)
+    private static let siteResponseBytesMax: Int = 16 << 20
 
     static let forwardedHeaders: [HTTPField.Name] = [.contentType, .accept, .idempotencyKey, .requestID]
     /// The response headers that are copied back to the client.
@@ -38,6 +42,27 @@ struct HTTPLeaderForwarder: Sendable {
                 throw .unknownOutcome(
                     "the connection to the leader \(describe(to: target)) failed (\(error))",
                     isKeyed: request.headers[.idempotencyKey] != nil)
+            }
+        }
+    }
+
+    func forward(
+        _ request: Request, body: ByteBuffer, toSite site: String, at target: LeaderAPITarget
+    ) async throws(HTTPProblem) -> Response {
+        let outgoing: AgentHTTPClient.Request = try await outgoing(request, body: body, to: target)
+        do throws(AgentHTTPClient.Failure) {
+            let response = try await caller.call(
+                outgoing, at: endpoint(of: target), timeout: Self.siteTimeout, bytesMax: Self.siteResponseBytesMax)
+            return Self.response(response.head, ResponseBody(byteBuffer: response.body))
+        } catch {
+            switch error {
+            case .unreachable, .untrusted:
+                throw .unavailable(
+                    "The agent of \(site) cannot be reached (\(error)), so nothing was executed. Run the command on its host.",
+                    retryAfterSeconds: 1)
+            case .timedOut, .lost:
+                throw HTTPProblem(
+                    AdministrationError.timedOut(reason: "The request was sent to \(site), which did not answer."))
             }
         }
     }

@@ -124,6 +124,8 @@ public struct GaleraReadScope: Sendable {
 public protocol ClusterAdministration: Sendable {
     /// - Returns: The response body, whose schema ``OpenAPIOperation`` names for each route.
     func perform(_ command: AdminAPIOperation) async throws(AdministrationError) -> any Encodable & Sendable
+    /// The API of the agent that has this site's name or `node.id`; nil if that is this agent.
+    func agent(named name: String) async throws(AdministrationError) -> LeaderAPITarget?
 }
 
 /// What `wolfscale delay` asks of a delayed member.
@@ -145,6 +147,8 @@ public enum AdminAPIOperation: Sendable {
     /// Starts comparing the members' rows. ``NodeStatus/verification`` reports the progress.
     case verify(DataVerificationRequest)
     case stopVerification
+    /// Returns the leader's verification, without row values.
+    case showVerification
     /// Starts, inspects, finishes or aborts the import of a running server's data into the cluster.
     case importData(ImportRequest)
     /// Creates a temporary database account for a command that restores tables.
@@ -178,6 +182,12 @@ public enum AdminAPIOperation: Sendable {
     /// Starts replacing only what differs from the other site.
     case resyncSite(SiteReloadRequest)
     case showSiteReload
+    /// Returns what would make this node's bridge site right.
+    case planSiteRepair
+    /// Returns the counters that the last failover to this node's site has raised.
+    case showRaisedCounters
+    /// Removes the bridge from this node's site, and then stops this agent for good.
+    case leaveBridge(SiteRemovalRequest)
     /// Stops the operation that has this node's bridge site.
     case cancelSiteOperation
     case startDrill(DrillStartRequest)

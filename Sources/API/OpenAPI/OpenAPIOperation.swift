@@ -67,6 +67,9 @@ extension OpenAPIOperation.Parameter {
     static let memberID = Self(name: "id", location: .path, description: "The member's `node.id`.")
     static let restoreUser: Self = Self(name: "user", location: .path, description: "The account's `user`.")
     static let export = Self(name: "name", location: .path, description: "An export's name in `GET /orphans`.")
+    static let site: Self = Self(
+        name: "site", location: .query,
+        description: "Runs the request at the agent of this site of a bridge. Give its `node.site` or `node.id`.")
     static let bigIntegers = Self(
         name: "big_integers", location: .query,
         description: "Whether 64-bit integers are JSON numbers or strings.",
@@ -74,7 +77,16 @@ extension OpenAPIOperation.Parameter {
 }
 
 extension OpenAPIOperation {
-    static let all: [OpenAPIOperation] = health + status + console + data + administration
+    static let all: [OpenAPIOperation] = health + status + console + data + administration.map(addingSite)
+
+    /// Any agent passes the requests that concern one site on to that site's agent.
+    private static func addingSite(to operation: OpenAPIOperation) -> OpenAPIOperation {
+        var operation: OpenAPIOperation = operation
+        if ["/bridge/", "/orphans", "/cluster/switchover"].contains(where: operation.path.hasPrefix) {
+            operation.parameters.append(.site)
+        }
+        return operation
+    }
 
     private static let endpoint: Parameter = Parameter(
         name: "endpoint", location: .query, description: "The `host:port` or name of one Galera node.")
@@ -263,6 +275,10 @@ extension OpenAPIOperation {
             summary: "Compare the rows, accounts and schemas of all members", body: "VerificationRequest",
             needsBody: false, response: "Verification", errorCodes: [409, 413, 415, 503]),
         OpenAPIOperation(
+            method: "GET", path: "/cluster/verify", access: .status,
+            summary: "The progress and the findings of the last verification, without keys", response: "Verification",
+            errorCodes: [409, 503]),
+        OpenAPIOperation(
             method: "DELETE", path: "/cluster/verify", access: .administer,
             summary: "Cancel the running verification", response: "Verification", errorCodes: [409, 503]),
         OpenAPIOperation(
@@ -353,6 +369,19 @@ extension OpenAPIOperation {
             method: "POST", path: "/bridge/cancel", access: .administer,
             summary: "Stop the reload, resynchronisation or adoption of this node's site, if that is safe",
             response: "SiteCancellation", errorCodes: [409, 503]),
+        OpenAPIOperation(
+            method: "GET", path: "/bridge/repair", access: .status,
+            summary: "What would make this node's site right, the cheapest way first", response: "SiteRepairPlan",
+            errorCodes: [409, 503]),
+        OpenAPIOperation(
+            method: "GET", path: "/bridge/failover", access: .status,
+            summary: "The counters that the last failover to this node's site has raised", response: "RaisedCounters",
+            errorCodes: [409, 503]),
+        OpenAPIOperation(
+            method: "POST", path: "/bridge/leave", access: .administer,
+            summary: "Remove the bridge from this node's site, and stop this agent for good",
+            description: "It does not change the membership. `wolfscale bridge remove` does both, in a safe order.",
+            body: "SiteRemovalRequest", needsBody: false, response: "SiteRemoval", errorCodes: [409, 413, 415, 503]),
         OpenAPIOperation(
             method: "GET", path: "/bridge/conflict", access: .administer,
             summary: "The row at which the applier of this node's site stopped", response: "BridgeConflict",

@@ -121,7 +121,7 @@ enum OpenAPISchemas {
             "rebuild":{"type":"object","properties":{"phase":{"type":"string"},"donor":{"type":"string"},
             "bytes_copied":{"type":"integer"},"bytes_total":{"type":"integer"},"bytes_per_s":{"type":"integer"},
             "seconds_left":{"type":["number","null"]},"failure":{"type":"string"}}},
-            "copied_at":{"type":"string"},"lag_s":{"type":"number"},
+            "copied_at":{"type":"string"},"witness":{"type":"boolean"},"lag_s":{"type":"number"},
             "software":{"type":"object","properties":{"agent":{"type":"string"},"mode":{"type":"string"},
             "mariadb":{"type":"string"},"installed":{"type":"string"},"tables":{"type":"string"},
             "system":{"type":"string"},"tarball":{"type":"boolean"}}}}},
@@ -132,7 +132,7 @@ enum OpenAPISchemas {
             "number":{"type":"integer","minimum":1,"maximum":1023}}},
         "MembershipChange": {"type":"object","properties":{"member":{"type":"object"},"lsn":{"type":"integer"}}},
         "Switchover": {"type":"object","properties":{"to":{"type":"string"},"site":{"type":"string"},"force":{"type":"boolean"},"dry_run":{"type":"boolean"},
-            "accept_differences":{"type":"boolean"}}},
+            "accept_differences":{"type":"boolean"},"raise_counters":{"type":"boolean"}}},
         "SwitchoverResult": {"type":"object","properties":{"leader_id":{"type":"string"},"term":{"type":"integer"},
             "pause_ms":{"type":["integer","null"]}}},
         "RoleChange": {"type":"object","required":["role"],"properties":{"role":{"type":"string","enum":["voter","learner"]}}},
@@ -224,6 +224,18 @@ enum OpenAPISchemas {
             "orphans":{"type":["string","null"]},"left_out":{"type":"array","items":{"type":"string"}},
             "service_accounts":{"type":"array","items":{"type":"string"}}}},
         "SiteCancellation": {"type":"object","properties":{"operation":{"type":"string"}}},
+        "SiteRepairPlan": {"type":"object","properties":{"member":{"type":"string"},"is_primary":{"type":"boolean"},
+            "problem":{"type":["object","null"]},"actions":{"type":"array","items":{"type":"string",
+            "enum":["retry","keep_own_writes","resolve_orphans","repair_tables","adopt","resync","reload"]}},
+            "tables":{"type":"array","items":{"type":"string"}},"caution":{"type":"string"},"progress":{"type":"string"}}},
+        "RaisedCounters": {"type":"object","properties":{"raised":{"type":"array","items":{"type":"object","properties":{
+            "name":{"type":"string"},"from":{"type":"integer"},"to":{"type":"integer"}}}},
+            "skipped":{"type":"array","items":{"type":"string"}}}},
+        "SiteRemovalRequest": {"type":"object","properties":{"dry_run":{"type":"boolean"},"keep_settings":{"type":"boolean"},
+            "source":{"type":"object","required":["host","port","user","password"],"properties":{"host":{"type":"string"},
+            "port":{"type":"integer"},"user":{"type":"string"},"password":{"type":"string"},"tls":{"type":"boolean"}}}}},
+        "SiteRemoval": {"type":"object","properties":{"member":{"type":"string"},"steps":{"type":"array","items":{"type":"string"}},
+            "remaining":{"type":"array","items":{"type":"string"}},"failures":{"type":"array","items":{"type":"string"}}}},
         "BridgeRetryResult": {"type":"object","properties":{"before":{"type":"string"}}}
         """
 

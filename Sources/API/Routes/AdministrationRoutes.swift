@@ -1,5 +1,6 @@
 import APIModel
 import Foundation
+import HTTPTypes
 import Hummingbird
 import NIOCore
 
@@ -36,7 +37,15 @@ struct AdministrationRoutes {
             let user: String = try context.parameters.require("user")
             return try await respond(to: request, context) { (_: EmptyBody) in .releaseRestoreAccount(user: user) }
         }
-        router.post("/cluster/switchover", use: handler { .switchover($0) })
+        router.post("/cluster/switchover") { request, context in
+            try await respond(to: request, context) { (body: SwitchoverRequest) in
+                var body: SwitchoverRequest = body
+                if context.principal == .member, body.to == nil, body.site == nil {
+                    body.origin = request.headers[.forwardedBy]
+                }
+                return .switchover(body)
+            }
+        }
         router.post("/certificate/renew", use: handler { .renewCertificate($0) })
         router.post("/backup", use: handler(for: .backUp))
         router.get("/bridge/conflict", use: handler(for: .showBridgeConflict))
@@ -46,6 +55,7 @@ struct AdministrationRoutes {
         router.post("/bridge/cancel", use: handler(for: .cancelSiteOperation))
         router.post("/bridge/nodes", use: handler { .setNodeService($0) })
         router.post("/bridge/retry", use: handler { .retryBridge($0) })
+        router.post("/bridge/leave", use: handler { .leaveBridge($0) })
         router.post("/drill/start", use: handler { .startDrill($0) })
         router.post("/drill/end", use: handler { .endDrill($0) })
         router.post("/delay/hold", use: handler(for: .delay(.hold)))
@@ -59,6 +69,9 @@ struct AdministrationRoutes {
     func addStatus(to router: RouterGroup<APIRequestContext>) {
         router.get("/bridge/adopt", use: handler(for: .showSiteAdoption))
         router.get("/bridge/reload", use: handler(for: .showSiteReload))
+        router.get("/bridge/repair", use: handler(for: .planSiteRepair))
+        router.get("/bridge/failover", use: handler(for: .showRaisedCounters))
+        router.get("/cluster/verify", use: handler(for: .showVerification))
         router.get("/drill", use: handler(for: .showDrill))
         router.get("/delay", use: handler(for: .delay(.show)))
         router.get("/cluster/import", use: handler(for: .importData(ImportRequest(.status))))
@@ -119,7 +132,7 @@ struct AdministrationRoutes {
 
     private func handler(for command: AdminAPIOperation) -> RouteHandler { handler { (_: EmptyBody) in command } }
 
-    /// Runs the request's command, or forwards the request if it needs the leader.
+    /// Runs the request's command, or forwards the request if it names another site or needs the leader.
     private func respond<Body: Decodable>(
         to request: Request, _ context: APIRequestContext, _ makeCommand: (Body) throws -> AdminAPIOperation
     ) async throws -> Response {
@@ -128,6 +141,9 @@ struct AdministrationRoutes {
             let command = try makeCommand(route.decode(Body.self, from: body))
             context.dryRun.read(from: body)
             try validate(command)
+            if let site = route.site(in: request), let agent = try await agent(named: site) {
+                return try await intake.forwarder.forward(request, body: body, toSite: site, at: agent)
+            }
             do throws(AdministrationError) {
                 let result = try await administration.perform(command)
                 return JSONResponseBuilder.json(result)
@@ -138,17 +154,41 @@ struct AdministrationRoutes {
         }
     }
 
+    private func agent(named site: String) async throws(HTTPProblem) -> LeaderAPITarget? {
+        do { return try await administration.agent(named: site) } catch { throw HTTPProblem(error) }
+    }
+
     private func forward(
         _ request: Request, body: ByteBuffer, to target: LeaderAPITarget
     ) async throws(HTTPProblem) -> Response {
         do {
-            return try await intake.forwarder.forward(request, body: body, to: target, timeout: timeout)
+            return try await intake.forwarder.forward(
+                request.leavingSite, body: body, to: target, timeout: timeout)
         } catch {
             guard error.kind == .unknownOutcome else { throw error }
             // The forwarder's message advises checking a row, which does not apply to administration.
             throw HTTPProblem(
                 AdministrationError.timedOut(reason: "The request was sent to the leader, which did not answer."))
         }
+    }
+}
+
+extension OpenAPIOperation {
+    /// The site at which the request is to run; nil if it names none, or the route takes none.
+    fileprivate func site(in request: Request) -> String? {
+        guard parameters.contains(where: { $0.name == Parameter.site.name }) else { return nil }
+        return request.uri.queryParameters[Substring(Parameter.site.name)].map(String.init)
+    }
+}
+
+extension Request {
+    /// The request as the site that it names passes it on to the leader. Without the name, that is its last hop.
+    fileprivate var leavingSite: Request {
+        guard uri.queryParameters[Substring(OpenAPIOperation.Parameter.site.name)] != nil else { return self }
+        var head: HTTPRequest = head
+        head.path = uri.path
+        head.headerFields[.forwardedBy] = nil
+        return Request(head: head, body: body)
     }
 }
 

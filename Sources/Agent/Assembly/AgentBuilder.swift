@@ -238,7 +238,7 @@ extension AppliedLSNProvider {
         case .accounts(let rows): return rows
         case .refused(let reason), .tryLater(let reason): throw AgentError(reason)
         case .welcome, .done, .askLeader, .certificate, .baseline, .checks, .session, .recovery, .orphans, .formation,
-            .addresses, .summary:
+            .addresses, .summary, .invitation:
             throw AgentError("the leader has changed while this node asked it for an account; log in again")
         }
     }

@@ -3,6 +3,7 @@ import AccessControl
 import ClusterCore
 import Config
 import Foundation
+import Galera
 import Jobs
 import Logging
 import NIOCore
@@ -28,12 +29,23 @@ package enum NodeStartMode: Sendable, Equatable {
     case rejoin([String])
 }
 
+/// A service manager may still start a removed agent, and would repeat that without end if it failed.
+private func refuseRemovedAgent(mode: NodeStartMode, logger: Logger) throws {
+    let text: String =
+        "this agent was removed from its bridge. To set the site up again, run `wolfscale bridge create` or "
+        + "`wolfscale bridge join`. Otherwise run `systemctl disable wolfscale`"
+    guard mode == .resume else { throw AgentError(text) }
+    logger.notice("\(text)")
+    SystemdNotifier.send("READY=1\nSTATUS=removed from its bridge")
+}
+
 /// Runs the agent until it is stopped or fails.
 ///
 /// - Parameter stopsOnHangup: SIGHUP stops an agent that runs in a terminal. Otherwise it reloads certificates and
 ///   keys.
 package func runAgent(configuration: Configuration, mode: NodeStartMode, stopsOnHangup: Bool = false) async throws {
     let logger = prepareProcess(stopsOnHangup: stopsOnHangup)
+    if configuration.hasLeftBridge { return try refuseRemovedAgent(mode: mode, logger: logger) }
     let (node, listeners) = try await AgentBuilder(configuration: configuration, logger: logger).assemble(mode)
     try await serve(
         node, listeners + [PlannedStopAnnouncer(node: node.node)], stopsOnHangup: stopsOnHangup, logger: logger)

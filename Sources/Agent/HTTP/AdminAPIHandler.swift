@@ -34,6 +34,10 @@ struct AdminAPIHandler: ClusterAdministration {
         try await administer { try await run(command) }
     }
 
+    func agent(named name: String) async throws(AdministrationError) -> LeaderAPITarget? {
+        try node.router.agent(named: name, secret: secret)
+    }
+
     private func run(_ command: AdminAPIOperation) async throws -> any Encodable & Sendable {
         switch command {
         case .addMember(let request): return try await members.addMember(request)
@@ -44,6 +48,10 @@ struct AdminAPIHandler: ClusterAdministration {
             return node.clusterStatus.memberStatus(try requireLeader().node.permits.askForRebuild(id: id, request))
         case .verify(let request): return try require(requireLeader().features.comparison).begin(request)
         case .stopVerification: return try require(requireLeader().features.comparison).cancel()
+        case .showVerification:
+            var status: DataVerificationStatus = try require(requireLeader().features.comparison).status
+            status.hideRowValues()
+            return status
         case .importData(let request): return try await importer().answer(request)
         case .makeRestoreAccount(let request): return try await restoreAccounts().create(request)
         case .renewRestoreAccount(let user): return try restoreAccounts().renew(user: user)
@@ -80,6 +88,11 @@ struct AdminAPIHandler: ClusterAdministration {
         case .showDrill: return try site().drillStatus
         case .showSiteAdoption: return try site().adoptionStatus
         case .showSiteReload: return try site().reloadStatus
+        case .planSiteRepair:
+            let hasOrphans: Bool = try await node.orphanService.hasPendingExport()
+            return try site().repairPlan(hasPendingOrphans: hasOrphans)
+        case .showRaisedCounters: return try site().raisedCounters
+        case .leaveBridge(let request): return try await refusing { try await BridgeDeparture(node: node).run(request) }
         case .showBridgeConflict: return try await bridgeConflict()
         case .listOrphanExports: return try await node.orphanService.list()
         case .showOrphans(let export, let first): return try await node.orphanService.show(export, from: first)

@@ -49,7 +49,7 @@ final class MembershipCommands: NodeComponent {
         case .refused(let reason): throw .refused(reason: reason)
         case .tryLater(let reason): throw .unavailable(reason: reason, retryAfterSeconds: 1)
         case .askLeader, .done, .certificate, .baseline, .checks, .accounts, .session, .recovery, .orphans, .formation,
-            .addresses, .summary:
+            .addresses, .summary, .invitation:
             throw .unavailable(
                 reason: """
                     leadership changed meanwhile; check `wolfscale members`, and repeat the request if the new member \

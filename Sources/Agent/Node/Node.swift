@@ -218,6 +218,13 @@ final class Node: NodeComponent {
         }
     }
 
+    /// Stops all that this agent does to its site. Its links stay open, so that the request can still be answered.
+    func abandonSite() async throws {
+        for timer in timers { timer.cancel() }
+        history.flush()
+        try await stopBackend()
+    }
+
     /// Lets the backend extend its lease for a restart, and standalone proxies learn the new expiry.
     func announceStop() async {
         guard !cluster.isStopping else { return }

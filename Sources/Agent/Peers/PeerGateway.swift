@@ -164,6 +164,13 @@ final class PeerGateway: NodeComponent, PeerNetworkDelegate {
         _ request: PeerRequest, from hello: PeerHello, _ enrolment: CertificateIssuer
     ) async -> PeerAnswer {
         if case .enrol(let applicant) = request {
+            if applicant.isPreview == true {
+                do {
+                    return await dispatcher.invitation(for: try await enrolment.bearers(ofSecret: applicant.secret))
+                } catch {
+                    return .refused(reason: "\(error)")
+                }
+            }
             return await enrolment.answer(applicant, members: Set(cluster.membership.members.map(\.id)))
         }
         let objection =

@@ -34,6 +34,25 @@ final class PeerRequestDispatcher: NodeComponent {
         self.orphans = orphans
     }
 
+    /// Describes this bridge to the bearer of a valid join token.
+    func invitation(for token: (node: String?, usedBy: String?)) async -> PeerAnswer {
+        guard cluster.membership.isBridge else {
+            return .refused(reason: "this is a cluster, not a bridge; join it with `wolfscale-setup --join`")
+        }
+        var invitation: BridgeInvitation = BridgeInvitation(
+            name: identity.clusterName,
+            agents: cluster.membership.members.map {
+                .init(id: $0.id, site: $0.site, domain: $0.galera?.domain, stateID: $0.galera?.stateID)
+            },
+            invited: token.node, host: identity.nodeID, isHostPrimary: cluster.isLeader)
+        invitation.usedBy = token.usedBy
+        invitation.domains = cluster.membership.galeraDomains
+        if case .summary(let summary)? = await backend.answer(.setup(id: identity.nodeID, .survey(withSizes: true))) {
+            invitation.summary = summary
+        }
+        return .invitation(invitation)
+    }
+
     func answer(_ request: PeerRequest) async -> PeerAnswer {
         switch request {
         // A new member would reply to the leader's old address, and never learn the new one.

@@ -62,6 +62,20 @@ final class ClientRouter: NodeComponent {
         }
     }
 
+    /// The API of the agent that has this site's name or `node.id`; nil if that is this agent.
+    func agent(named name: String, secret: String) throws(AdministrationError) -> LeaderAPITarget? {
+        if name == identity.nodeID { return nil }
+        guard let member = cluster.knownMembership.agent(named: name) else {
+            throw .notFound(reason: "there is no site \(name); `wolfscale status` lists the sites")
+        }
+        if member.number == identity.number { return nil }
+        guard cluster.recentReport(of: member.number) != nil else {
+            throw .unavailable(
+                reason: "the agent of \(name) does not answer; start it, or restore the link", retryAfterSeconds: 2)
+        }
+        return LeaderAPITarget(member, secret: secret)
+    }
+
     /// Where administrative requests go. Unlike writes, they need no writable database.
     private var leaderAPI: WriteTarget {
         if cluster.isLeader { return .here }

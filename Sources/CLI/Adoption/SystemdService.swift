@@ -60,9 +60,12 @@ struct AgentSystemdService {
         }
     }
 
+    /// Stops and disables the service.
+    func disable() throws { try MariaDBExecutable.run("/bin/systemctl", ["disable", "--now", "wolfscale"]) }
+
     /// Stops the agent and its server, and disables the service.
     func remove(_ paths: MariaDBPaths) throws {
-        try MariaDBExecutable.run("/bin/systemctl", ["disable", "--now", "wolfscale"])
+        try disable()
         // An agent that has crashed leaves its server running.
         guard let server = MariaDBProcess.adopt(pidFile: paths.pidFile, marker: paths.marker) else { return }
         server.signal(SIGKILL)

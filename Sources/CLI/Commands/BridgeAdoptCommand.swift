@@ -36,9 +36,12 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
 
     func run() async throws {
         let api = try LocalAgentClient(options.load())
-        var request = SiteAdoptionRequest(dryRun: true, channel: channel, source: try source())
+        let source: SiteAdoptionRequest.Source? = try from.map {
+            try .init($0, option: "--from", passwordFile: passwordFile, tls: tls)
+        }
+        var request = SiteAdoptionRequest(dryRun: true, channel: channel, source: source)
         let plan: SiteAdoptionStatus = try await api.call(
-            .post, Self.path, body: request, timeout: BridgeCommand.surveyTimeout)
+            .post, Self.path, body: request, timeout: LocalAgentClient.surveyTimeout)
         let effects =
             ["This site becomes a read-only standby of the bridge, and keeps its data."]
             + plan.channels.map { "This removes \($0)." }
@@ -46,19 +49,9 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
         if dryRun { return json ? try plan.printAsJSON() : print(effects.joined(separator: "\n")) }
         if !yes { try ConfirmationPrompt.ask(effects.joined(separator: "\n")) }
         request.dryRun = nil
-        try await api.send(.post, Self.path, body: request, timeout: BridgeCommand.surveyTimeout)
+        try await api.send(.post, Self.path, body: request, timeout: LocalAgentClient.surveyTimeout)
         try await follow(api)
         try await compare(api)
-    }
-
-    private func source() throws -> SiteAdoptionRequest.Source? {
-        guard let from else { return nil }
-        guard let match = from.wholeMatch(of: /(.+)@([^@]+)/),
-            let address = PeerAddressArgument.mariaDB(String(match.2))
-        else { throw ValidationError("--from must be USER@HOST or USER@HOST:PORT") }
-        return SiteAdoptionRequest.Source(
-            host: address.host, port: address.port, user: String(match.1),
-            password: try PasswordPrompt.read(of: from, file: passwordFile), tls: tls)
     }
 
     private func follow(_ api: LocalAgentClient) async throws {
@@ -108,5 +101,17 @@ struct BridgeAdoptCommand: AsyncParsableCommand {
             }
             throw code
         }
+    }
+}
+
+extension SiteAdoptionRequest.Source {
+    /// Parses `USER@HOST[:PORT]`, and reads that account's password.
+    init(_ text: String, option: String, passwordFile: String?, tls: Bool) throws {
+        guard let match = text.wholeMatch(of: /(.+)@([^@]+)/),
+            let address = PeerAddressArgument.mariaDB(String(match.2))
+        else { throw ValidationError("\(option) must be USER@HOST or USER@HOST:PORT") }
+        self.init(
+            host: address.host, port: address.port, user: String(match.1),
+            password: try PasswordPrompt.read(of: text, file: passwordFile), tls: tls)
     }
 }

@@ -13,7 +13,7 @@ struct BridgeCheckCommand: ParsableCommand {
         abstract: "Survey a Galera cluster or an ordinary server, and show what a bridge would change.",
         discussion: """
             It only reads, and needs neither a configuration file nor an agent. Exits with 1 if something must be fixed \
-            before `wolfscale bridge prepare`.
+            before `wolfscale bridge create` or `wolfscale bridge join`.
             """)
 
     @Argument(help: ArgumentHelp("Any node of the cluster.", valueName: "host[:port]")) var node: String
@@ -30,7 +30,7 @@ struct BridgeCheckCommand: ParsableCommand {
         "system_time_zone",
     ]
 
-    func validate() throws { try BridgePrepareCommand.validate(number: number) }
+    func validate() throws { try SiteSetupOptions.validate(number: number) }
 
     func run() throws {
         guard let address = PeerAddressArgument.mariaDB(node) else {
@@ -76,7 +76,7 @@ struct BridgeCheckCommand: ParsableCommand {
             "When WolfScale makes production read-only, and how to end that:\n"
                 + "  /usr/share/doc/wolfscale/docs/bridge/fence.md#when-wolfscale-makes-production-read-only",
             section("Findings", report.findings.map { "\($0.result.rawValue): \($0.message)" }),
-            section("`wolfscale bridge prepare` would", changes), section("Changes that need a restart", restarts),
+            section("Setting up a bridge would", changes), section("Changes that need a restart", restarts),
         ].joined(separator: "\n\n")
     }
 

@@ -6,15 +6,18 @@ import Platform
 
 struct BridgeCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "bridge", abstract: "Administer this site of a bridge between Galera clusters.",
-        subcommands: [
-            BridgeCheckCommand.self, BridgePrepareCommand.self, BridgeAdoptCommand.self, BridgeSeedCommand.self,
-            Resync.self, Reload.self, Cancel.self, Retry.self, Conflict.self,
-            BridgeDisableCommand.self, BridgeEnableCommand.self,
+        commandName: "bridge", abstract: "Set up, remove or administer a bridge between Galera clusters.",
+        discussion: "To run a bridge, see `wolfscale status`, `switchover`, `failover` and `repair`.",
+        subcommands: [BridgeCreateCommand.self, BridgeJoinCommand.self, BridgeRemoveCommand.self],
+        groupedSubcommands: [
+            CommandGroup(
+                name: "Advanced",
+                subcommands: [
+                    BridgeCheckCommand.self, BridgePrepareCommand.self, BridgeAdoptCommand.self, BridgeSeedCommand.self,
+                    Resync.self, Reload.self, Cancel.self, Retry.self, Conflict.self, BridgeDisableCommand.self,
+                    BridgeEnableCommand.self,
+                ])
         ])
-
-    /// The limit for a request that surveys both sites.
-    static let surveyTimeout: Duration = .seconds(250)
 
     struct Conflict: AsyncParsableCommand {
         static let configuration = CommandConfiguration(
@@ -24,7 +27,13 @@ struct BridgeCommand: AsyncParsableCommand {
         @OptionGroup var options: CLIRequestOptions
 
         func run() async throws {
-            try await options.show(.get, "/bridge/conflict", timeout: .seconds(60)) {
+            let cluster: ClusterStatus = try await LocalAgentClient(options.file.load()).cluster()
+            let stopped: [MemberStatus] = cluster.members.filter { $0.condition?.code == .applierStopped }
+            let id: String = try options.file.load().node.id
+            // If only another site's applier has stopped, the question is about that one.
+            let other: MemberStatus? = stopped.contains { $0.id == id } ? nil : stopped.first
+            let path: String = other.map { LocalAgentClient.path("/bridge/conflict", at: $0.id) } ?? "/bridge/conflict"
+            try await options.show(.get, path, timeout: .seconds(60)) {
                 OrphanTransactionFormatter.render($0 as BridgeApplyConflict)
             }
         }
@@ -56,7 +65,24 @@ struct BridgeCommand: AsyncParsableCommand {
         @Flag(help: "Keep the transactions that only this site has. A standby site never sends them to the other site.")
         var acceptOrphans = false
 
+        /// The problems that this command is for.
+        private static let stops: [ProblemCode?] = [.applierStopped, .diverged, .clusterUUIDChanged, .standbyWrite]
+
+        /// Refuses to report success at a healthy primary site, while it is another site that has stopped.
+        private func requireRightSite() async throws {
+            let api: LocalAgentClient = try LocalAgentClient(options.file.load())
+            let id: String = try options.file.load().node.id
+            let cluster: ClusterStatus = try await api.cluster()
+            guard cluster.primaryID == id, cluster.primarySite?.condition == nil,
+                let other = cluster.members.first(where: { Self.stops.contains($0.condition?.code) })
+            else { return }
+            throw CLIError(
+                "this site works, and it is \(other.siteLabel) that has stopped. Run `wolfscale repair \(other.siteLabel)`, "
+                    + "or this command on its host")
+        }
+
         func run() async throws {
+            try await requireRightSite()
             try await options.show(
                 .post, "/bridge/retry", body: BridgeRetryRequest(acceptOrphans: acceptOrphans ? true : nil),
                 timeout: .seconds(acceptOrphans ? 3_600 : 300)
@@ -89,7 +115,8 @@ struct BridgeCommand: AsyncParsableCommand {
                 )
             }
             let status: SiteDataReloadStatus = try await api.call(
-                .post, "/bridge/resync", body: SiteReloadRequest(dryRun: dryRun), timeout: surveyTimeout)
+                .post, "/bridge/resync", body: SiteReloadRequest(dryRun: dryRun),
+                timeout: LocalAgentClient.surveyTimeout)
             guard dryRun || noWait else { return try await follow(status, api, json: json) }
             if json { return try status.printAsJSON() }
             guard dryRun else { return print("the comparison has begun; see `wolfscale status`") }
@@ -119,7 +146,8 @@ struct BridgeCommand: AsyncParsableCommand {
         func run() async throws {
             let api = try LocalAgentClient(options.load())
             let check: SiteDataReloadStatus = try await api.call(
-                .post, "/bridge/reload", body: SiteReloadRequest(dryRun: true, replace: replace), timeout: surveyTimeout
+                .post, "/bridge/reload", body: SiteReloadRequest(dryRun: true, replace: replace),
+                timeout: LocalAgentClient.surveyTimeout
             )
             let preview: String = try (check.preview?.text ?? "") + delayWarning(options)
             if dryRun { return json ? try check.printAsJSON() : print(preview + "this site can be loaded") }
@@ -128,7 +156,8 @@ struct BridgeCommand: AsyncParsableCommand {
                     preview + "All databases of this site will be replaced by those of the other site.")
             }
             let body = try await api.send(
-                .post, "/bridge/reload", body: SiteReloadRequest(replace: replace), timeout: surveyTimeout)
+                .post, "/bridge/reload", body: SiteReloadRequest(replace: replace),
+                timeout: LocalAgentClient.surveyTimeout)
             if noWait { return json ? body.printAsIs() : print("the copy has begun; see `wolfscale status`") }
             try await follow(api.decode(SiteDataReloadStatus.self, from: body), api, json: json)
         }
@@ -145,66 +174,18 @@ struct BridgeCommand: AsyncParsableCommand {
             body = try await api.send(.get, "/bridge/reload")
             return try api.decode(SiteDataReloadStatus.self, from: body)
         } assess: {
-            try progress(of: started, in: $0)
+            try SiteTransferReport.progress(of: started, in: $0)
         }
         if json { return body.printAsIs() }
-        for item in status.leftOut { print("not taken over: \(item)") }
-        for account in status.serviceAccounts ?? [] {
-            print("kept with this site's password and privileges: account \(account)")
-        }
-        if let resync = status.resync { print(resync.text(receivedBytes: status.receivedBytes)) }
-        if let orphans = status.orphans { print("the writes that only this site had are in \(orphans)") }
+        for line in SiteTransferReport.findings(of: status) { print(line) }
         print("this site has the other site's data, and follows it")
     }
 
-    static func progress(of started: SiteDataReloadStatus, in status: SiteDataReloadStatus) throws(CLIError)
-        -> JobFollower.Progress<SiteDataReloadStatus>
-    {
-        switch status.state {
-        case .none:
-            let restart: CLIError = CLIError(
-                "the agent was restarted during the copy; see `wolfscale status` for whether it continues")
-            // Without an id, a job that resumes cannot be told from another one.
-            guard started.id != nil else { throw restart }
-            return .missing(restart)
-        case _ where status.id != started.id:
-            throw CLIError(
-                "another reload or resynchronisation has begun, so the result of this one is unknown; see `wolfscale status`"
-            )
-        case .failed where status.abandoned == true:
-            throw CLIError(
-                (status.failure ?? "the copy was abandoned").addingRemedy(
-                    "`wolfscale status` shows what this site needs now"))
-        case .failed:
-            throw CLIError(
-                (status.failure ?? "the copy failed").addingRemedy(
-                    "It is safe to run this command again. The error logs of the nodes and "
-                        + "`journalctl -u wolfscale` at both sites have the details"))
-        case .finished: return .ended(status)
-        case .running: return .running(status.description + (status.failure.map { " (tried again: \($0))" } ?? ""))
-        }
-    }
-}
-
-extension SiteResyncProgress {
-    fileprivate func text(receivedBytes: UInt64) -> String {
-        "rows removed: \(removedRows), rows written: \(writtenRows), tables copied whole: \(copiedTables), "
-            + "over the link: \(PeerLinkStatusFormatter.size(sentBytes + receivedBytes))"
-            + (replaced.map { "\nthe replaced rows and definitions are saved in \($0)" } ?? "")
-    }
 }
 
 extension SiteReloadPreview {
     fileprivate var text: String {
         "to be dropped at this site:     \(replaced.text)\nto be loaded from the primary:  \(source.text)\n"
             + replicas.map { "the replica \($0) of this site will drop and load the same\n" }.joined()
-    }
-}
-
-extension SiteReloadPreview.Contents {
-    var text: String {
-        guard tables > 0 else { return "no tables" }
-        return
-            "\(tables) \(tables == 1 ? "table" : "tables") in \(databases.joined(separator: ", ")), about \(PeerLinkStatusFormatter.size(bytes))"
     }
 }

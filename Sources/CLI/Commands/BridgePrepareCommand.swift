@@ -5,17 +5,6 @@ import Foundation
 import Galera
 import Platform
 
-/// The login with which a command reaches Galera nodes before the agent has an account there.
-struct GaleraAdministratorOptions: ParsableArguments {
-    @Option(help: "An administrator's account on the Galera nodes.") var admin: String = "root"
-    @Option(help: "A file with that account's password; asked for if not given.") var adminPasswordFile: String?
-
-    func login(_ configuration: Configuration) throws -> SQLLogin {
-        let password = try PasswordPrompt.read(of: "\(admin) on the Galera nodes", file: adminPasswordFile)
-        return try SQLLogin(user: admin, password: password, encryptedAs: configuration)
-    }
-}
-
 extension BridgeFeature: ExpressibleByArgument {}
 
 struct BridgePrepareCommand: ParsableCommand {
@@ -41,12 +30,8 @@ struct BridgePrepareCommand: ParsableCommand {
     @Flag(help: "Reverse all changes that this command has made. The agent must be stopped.") var undo: Bool = false
     @Flag(help: "Do not ask for confirmation if --undo affects replicas.") var yes: Bool = false
 
-    static func validate(number: UInt32?) throws {
-        guard (1...1_000).contains(number ?? 1) else { throw ValidationError("--number must be from 1 to 1000") }
-    }
-
     func validate() throws {
-        try Self.validate(number: number)
+        try SiteSetupOptions.validate(number: number)
         if renumber, number == nil {
             throw ValidationError(
                 """
@@ -70,8 +55,9 @@ struct BridgePrepareCommand: ParsableCommand {
         if let output, !dryRun, access(DurableFile.parent(of: output), W_OK) != 0 {
             throw CLIError("cannot write \(output), so nothing was changed; correct --output")
         }
-        let password = try agentPassword(configuration)
-        let agent = try SQLLogin(user: configuration.database.user, password: password, encryptedAs: configuration)
+        let passwordFile: String? = configuration.database.passwordFile.flatMap { access($0, F_OK) == 0 ? nil : $0 }
+        let agent: SQLLogin = try configuration.agentLogin(createsPassword: !dryRun)
+        if let passwordFile, !dryRun { printError("wrote \(passwordFile), the password of the agent's account") }
         let outcome = try preparation(configuration).run(for: agent)
         if let output, !dryRun {
             try DurableFile.write(outcome.optionFile, to: output, mode: 0o644)
@@ -106,8 +92,8 @@ struct BridgePrepareCommand: ParsableCommand {
     private func reverse(_ configuration: Configuration) throws {
         guard dryRun || AgentLockProbe.holder(dataDirectory: configuration.node.dataDirectory) == .free else {
             throw CLIError(
-                "this site's agent is running, and needs these settings. First follow \"Remove a bridge\" in "
-                    + "/usr/share/doc/wolfscale/docs/bridge/maintain.md")
+                "this site's agent is running, and needs these settings. `wolfscale bridge remove` stops it, and undoes them"
+            )
         }
         let accounts: [String] = try preparation(configuration).undo { if !yes { try ConfirmationPrompt.ask($0) } }
         if dryRun { return printError("nothing was changed") }
@@ -121,17 +107,4 @@ struct BridgePrepareCommand: ParsableCommand {
             """)
     }
 
-    /// The password of the agent's account. If its file does not exist, a random one is written there.
-    private func agentPassword(_ configuration: Configuration) throws -> String? {
-        guard let path = configuration.database.passwordFile, !FileManager.default.fileExists(atPath: path) else {
-            return try configuration.databasePassword()
-        }
-        // The prefix has all the classes of characters that `simple_password_check` requires by default.
-        let password = "Ws1-" + (0..<24).map { _ in UInt8.random(in: 0...255) }.hex
-        if dryRun { return password }
-        try DurableFile.write(password + "\n", to: path, mode: 0o600, replacing: false)
-        DurableFile.giveToOwnerOfFolder(path)
-        printError("wrote \(path), the password of the agent's account")
-        return password
-    }
 }

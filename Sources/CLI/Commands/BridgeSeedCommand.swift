@@ -92,7 +92,7 @@ struct BridgeSeedCommand: AsyncParsableCommand {
         print(
             """
             \(directory.path) has the data\(position.map { " through GTID \($0)" } ?? ""), and the source's accounts and passwords.
-            Next, bootstrap this node (galera_new_cluster), start the others, and run `wolfscale bridge prepare` at this site
+            Next, bootstrap this node (galera_new_cluster), start the others, and run `wolfscale bridge join` at this site
             """)
     }
 

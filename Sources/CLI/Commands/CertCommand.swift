@@ -23,18 +23,6 @@ struct CertCommand: ParsableCommand {
         guard existing.isEmpty else { throw CLIError("\(existing.joined(separator: ", ")) exists; \(remedy)") }
     }
 
-    /// Writes a PEM file for the agent's user, and creates its folder if necessary.
-    static func write(_ text: String, to path: String, mode: mode_t, replacing: Bool) throws {
-        try DurableFile.makeDirectoryInheritingOwner(DurableFile.parent(of: path))
-        try DurableFile.write(text, to: path, mode: mode, replacing: replacing)
-        DurableFile.giveToOwnerOfFolder(path)
-        print("wrote \(path)")
-    }
-
-    static func write(_ node: (certificatePEM: String, keyPEM: String), to files: TLSFiles, replacing: Bool) throws {
-        try write(node.keyPEM, to: files.privateKey, mode: 0o600, replacing: replacing)
-        try write(node.certificatePEM, to: files.certificate, mode: 0o644, replacing: replacing)
-    }
 }
 
 struct CertIssueCommand: ParsableCommand {
@@ -76,8 +64,10 @@ struct CertIssueCommand: ParsableCommand {
             let paths = [target.certificate, target.privateKey] + (isOwn ? [] : [target.ca])
             try CertCommand.requireAbsent(paths, remedy: "--force replaces it")
         }
-        if !isOwn { try CertCommand.write(files.trustedAuthorities(), to: target.ca, mode: 0o644, replacing: force) }
-        try CertCommand.write(issued, to: target, replacing: force)
+        if !isOwn {
+            try CertificateFiles.write(files.trustedAuthorities(), to: target.ca, mode: 0o644, replacing: force)
+        }
+        try CertificateFiles.write(issued, to: target, replacing: force)
         if !isOwn {
             print("next: bring the three files to \(node), into <data_dir>/tls, and remove them here")
         }
@@ -106,30 +96,17 @@ struct CertTokenCommand: ParsableCommand {
     }
 
     func run() throws {
-        let configuration = try options.load()
-        let files = configuration.tlsFiles
-        _ = try files.loadAuthority()
-        guard let pinned = try TLSLoader.load(files, node: configuration.node.id).ownAuthority else {
-            throw CLIError(
-                """
-                the certificate \(files.certificate) is not signed by a CA of \(files.ca) itself, so a token cannot \
-                identify the CA. Check both with `wolfscale cert show`, or make the new node's certificate with \
-                `wolfscale cert issue`
-                """)
-        }
-        let token = JoinToken(authority: pinned.fingerprint)
-        let seconds = DurationArgument.seconds(valid, atMost: Self.secondsMax) ?? 3_600
-        let expires = Date().addingTimeInterval(Double(seconds))
-        try JoinTokenStore(folder: files.tokens).add(token, expires: expires, node: node)
-        let port = PeerAddress(configuration.node.bindAddress)?.port ?? 7654
-        let address = configuration.advertisedAddress(port: port)
-        printError(
-            """
-            valid until \(expires.formatted(.iso8601)), for one host. There, run: \
-            sudo wolfscale-setup --join \(address) --token …
-            """)
+        let configuration: Configuration = try options.load()
+        let expires: Date = Date() + Double(DurationArgument.seconds(valid, atMost: Self.secondsMax) ?? 3_600)
+        var token: JoinToken = try CertificateFiles.issueToken(configuration, expires: expires, node: node)
+        let address: String = token.address.take() ?? ""
+        let command: String =
+            configuration.replication.mode == .async
+            ? "wolfscale bridge join TOKEN@\(address) NODE" : "wolfscale-setup --join \(address) --token …"
+        printError("valid until \(expires.formatted(.iso8601)), for one host. There, run: sudo \(command)")
         print(token.text)
     }
+
 }
 
 struct CertRenewCommand: AsyncParsableCommand {
@@ -187,12 +164,7 @@ struct CertInitCommand: ParsableCommand {
                     "`wolfscale cert show` describes it, --rotate makes a new CA without downtime, --force replaces all"
             )
         }
-        let authority = try CertificateAuthority.make(cluster: configuration.cluster.name ?? "")
-        let node = try authority.issue(
-            node: configuration.node.id, hosts: CertificateHosts.own(configuration), days: days)
-        try CertCommand.write(authority.keyPEM, to: files.caKey, mode: 0o600, replacing: force)
-        try CertCommand.write(authority.certificatePEM, to: files.ca, mode: 0o644, replacing: force)
-        try CertCommand.write(node, to: files, replacing: force)
+        try CertificateFiles.createAuthority(configuration, days: days, replacing: force) { print($0) }
         print("keep a copy of \(files.caKey) in a safe place, and do not give it to anybody")
         if configuration.hasLog {
             return print(
@@ -215,8 +187,8 @@ struct CertInitCommand: ParsableCommand {
                 """)
         }
         let authority = try CertificateAuthority.make(cluster: configuration.cluster.name ?? "")
-        try CertCommand.write(authority.keyPEM, to: files.caKey, mode: 0o600, replacing: true)
-        try CertCommand.write(authority.certificatePEM + old, to: files.ca, mode: 0o644, replacing: true)
+        try CertificateFiles.write(authority.keyPEM, to: files.caKey, mode: 0o600, replacing: true)
+        try CertificateFiles.write(authority.certificatePEM + old, to: files.ca, mode: 0o644, replacing: true)
         print("next: copy \(files.ca) to every node, then give every node a certificate of the new CA:")
         print(
             "  run `wolfscale cert renew` on each, also on \(configuration.node.id); then take the old CA out of \(files.ca)"

@@ -32,7 +32,7 @@ struct DrillCommand: AsyncParsableCommand {
             func ask(isDryRun: Bool) async throws -> DrillStatus {
                 let request: DrillStartRequest = DrillStartRequest(
                     seconds: seconds, dryRun: isDryRun, compare: !noCompare)
-                return try await api.call(.post, "/drill/start", body: request, timeout: BridgeCommand.surveyTimeout)
+                return try await api.call(.post, "/drill/start", body: request, timeout: LocalAgentClient.surveyTimeout)
             }
             if dryRun || !yes {
                 let preview: DrillStatus = try await ask(isDryRun: true)

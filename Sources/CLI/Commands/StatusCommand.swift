@@ -7,8 +7,11 @@ import Replication
 
 struct StatusCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "status", abstract: "Show the status of this node and the cluster.",
-        discussion: "Exits with 1 when no agent answers.")
+        commandName: "status", abstract: "Show where the writes go, what is at risk, and what to do next.",
+        discussion: """
+            On a terminal, a bridge's status has one line for each site. In a pipe, and with --verbose, it has the table of \
+            members, the nodes and the recent events. Exits with 1 when no agent answers.
+            """)
 
     @OptionGroup var options: ConfigFileOption
     @Flag(help: "Print the API's JSON response.") var json = false
@@ -41,6 +44,9 @@ struct StatusCommand: AsyncParsableCommand {
         if json { return String(decoding: body, as: UTF8.self) }
         let status = try api.decode(NodeStatus.self, from: body)
         let cluster = try await api.cluster()
+        if cluster.bridge == true, cluster.overview != nil, !verbose, isatty(STDOUT_FILENO) == 1 {
+            return BridgeStatusView(cluster: cluster, own: status).text
+        }
         var parts: [String] = [MemberListFormatter.headline(cluster)]
         if let overview = cluster.overview { parts.append(OverviewFormatter.render(overview)) }
         // The agent of an earlier release sends no overview.
@@ -48,7 +54,7 @@ struct StatusCommand: AsyncParsableCommand {
         parts.append(
             MemberListFormatter.conditions(cluster, withAdvice: showsAdvice) + MemberListFormatter.table(cluster)
                 + (verbose ? "\n" + MemberListFormatter.leader(cluster) : ""))
-        parts.append(NodeStatusFormatter.render(status, isVerbose: verbose))
+        parts.append(NodeStatusFormatter.render(status, in: cluster, isVerbose: verbose))
         if let bridge = status.bridge {
             parts.append(BridgeStatusFormatter.render(bridge, unapplied: status.lag.entries))
         }
@@ -56,23 +62,8 @@ struct StatusCommand: AsyncParsableCommand {
     }
 }
 
-enum OverviewFormatter {
-    static func render(_ overview: ClusterOverview) -> String {
-        var rows: [(label: String, text: String)] = [
-            ("Writes", overview.writes), ("At risk", overview.atRisk), ("Takeover", overview.takeover),
-            ("Restorable", overview.restorable),
-        ]
-        if let checked = overview.checked { rows.append(("Checked", checked)) }
-        if let cause = overview.cause {
-            rows += [("Cause", "\(cause.member): \(cause.reason)"), ("Next step", cause.nextStep)]
-        }
-        return rows.map { $0.label.padding(toLength: 12, withPad: " ", startingAt: 0) + $0.text }.joined(
-            separator: "\n")
-    }
-}
-
 enum NodeStatusFormatter {
-    static func render(_ status: NodeStatus, isVerbose: Bool) -> String {
+    static func render(_ status: NodeStatus, in cluster: ClusterStatus? = nil, isVerbose: Bool) -> String {
         let node = status.node
         let site = node.site.isEmpty ? "" : ", site \(node.site)"
         var rows = [
@@ -81,7 +72,7 @@ enum NodeStatusFormatter {
         ]
         if isVerbose { rows += [("raft", raft(status.raft)), ("log", log(status.log))] }
         rows += [
-            ("database", database(status.database)), ("lag", status.raft.leaderID == nil ? "unknown" : lag(status.lag)),
+            ("database", database(status.database)), ("lag", lag(of: status, in: cluster)),
         ]
         if let delay = status.delay { rows.append(("delay", delay.summary)) }
         if let catchUp = status.catchUp { rows.append(("catching up", PeerLinkStatusFormatter.progress(catchUp))) }
@@ -146,6 +137,22 @@ enum NodeStatusFormatter {
         return "certificate of \(tls.certificate ?? "nobody") until \(tls.notAfter ?? "?")\(days)"
     }
 
+    /// A bridge's primary site has no lag of its own, so it reports that of its standby sites.
+    private static func lag(of status: NodeStatus, in cluster: ClusterStatus?) -> String {
+        guard status.raft.leaderID != nil else { return "unknown" }
+        guard let cluster, cluster.bridge == true, let primary = cluster.primarySite else { return lag(status.lag) }
+        guard primary.state != .offline else { return "unknown" }
+        guard primary.id == status.node.id else { return lag(status.lag) }
+        let lags: [String] = BridgeSites(cluster, local: primary.id).standbys.compactMap { member in
+            let channel: BridgeReplicaChannelStatus? = status.bridge?.sites.first { $0.member == member.id }?.channel
+            guard member.state != .offline, let seconds = channel?.secondsBehind else {
+                return "unknown at \(member.siteLabel)"
+            }
+            return seconds == 0 ? nil : "\(seconds) s at \(member.siteLabel)"
+        }
+        return lags.isEmpty ? "none" : lags.joined(separator: ", ")
+    }
+
     private static func lag(_ lag: NodeStatus.Lag) -> String {
         let seconds = lag.seconds.map { ", \(BridgeStatusFormatter.tenths($0)) s" } ?? ""
         return lag.entries == 0 ? "none" : "\(lag.entries) \(lag.entries == 1 ? "entry" : "entries")\(seconds)"
@@ -163,7 +170,9 @@ enum PeerLinkStatusFormatter {
         if link.streams > 1 { parts.append("\(link.streams) streams") }
         if let congestion = link.congestion { parts.append(congestion) }
         if let level = link.level { parts.append("\(link.compression) level \(level)") }
-        if link.bytesRaw > 0 { parts.append("sent \(size(link.bytesRaw)) as \(size(link.bytesWire))") }
+        if link.bytesRaw > 0 {
+            parts.append("sent \(ByteCount.text(link.bytesRaw)) as \(ByteCount.text(link.bytesWire))")
+        }
         if let obstacle = link.obstacle { parts.append(obstacle) }
         if link.state == .down, let failure = link.lastFailure { parts.append(failure) }
         if let catchUp = link.catchUp { parts.append(progress(catchUp)) }
@@ -177,14 +186,6 @@ enum PeerLinkStatusFormatter {
         return "[\(bar)] \(Int(catchUp.fractionDone * 100)) %, \(catchUp.description)"
     }
 
-    static func size(_ bytes: UInt64) -> String {
-        switch bytes {
-        case ..<(10 << 10): "\(bytes) B"
-        case ..<(10 << 20): "\(bytes >> 10) KB"
-        case ..<(10 << 30): "\(bytes >> 20) MB"
-        default: "\(bytes >> 30) GB"
-        }
-    }
 }
 
 /// Formats both sites of a bridge for `wolfscale status`: Galera nodes, replica channel, capture and link.

@@ -1,32 +1,82 @@
 import APIModel
 import ArgumentParser
+import Config
 import Foundation
 import Platform
 
 struct SwitchoverCommand: AsyncParsableCommand {
     static let configuration = CommandConfiguration(
-        commandName: "switchover", abstract: "Move the leader, or the primary site.",
-        discussion: "A switchover loses no write, unless you add --force.")
+        commandName: "switchover", abstract: "Move the writes to another site or member, without losing any.",
+        discussion: """
+            On a bridge, it also moves the writes back after a failover, once `wolfscale repair` has made the old site a \
+            standby. If the primary site is lost, use `wolfscale failover`.
 
+            Examples:
+              wolfscale switchover paris --dry-run
+              wolfscale switchover paris
+            """)
+
+    @Argument(
+        help: ArgumentHelp(
+            "The next primary site, or a member's node.id. With a name, the command shows its plan, and asks on a terminal.",
+            valueName: "site"))
+    var target: String?
     @OptionGroup var options: ConfigFileOption
-    @Option(help: "The next leader's node.id; the best member if not given.") var to: String?
-    @Option(help: "Instead: the site whose hosts vote and lead from now on; the others stand by.") var site: String?
-    @Flag(help: "On a Galera bridge: take over without the other site. Writes that it has not shipped are lost.")
-    var force = false
     @Flag(help: "On a Galera bridge: promote a site although its rows are known to differ.")
     var acceptDifferences: Bool = false
-    @Flag(help: "With --force: do not ask for confirmation.") var yes = false
-    @Flag(help: "Only check whether the switchover is possible.") var dryRun = false
-    @Flag(help: "Print the API's JSON response.") var json = false
+    @OptionGroup var plan: PlanOptions
+    @OptionGroup(title: "Advanced") var advanced: AdvancedOptions
+
+    struct AdvancedOptions: ParsableArguments {
+        @Option(help: "The next leader's node.id. By default, the best member, or the standby site of this host.")
+        var to: String?
+        @Option(help: "Instead: the site whose hosts vote and lead from now on; the others stand by.") var site: String?
+        @Flag(help: "On a Galera bridge: like `wolfscale failover`, but it neither moves counters nor waits.")
+        var force: Bool = false
+    }
+
+    private var to: String? { advanced.to }
+    private var site: String? { advanced.site }
+    private var force: Bool { advanced.force }
+    private var yes: Bool { plan.yes }
+    private var dryRun: Bool { plan.dryRun }
+    private var json: Bool { plan.json }
 
     func validate() throws {
         if to != nil, site != nil {
             throw ValidationError("--to names a host, and --site a site: give only one of them")
         }
+        guard let target else { return }
+        if force { throw ValidationError("to take over from a lost site, run `wolfscale failover \(target)`") }
+        if to != nil || site != nil { throw ValidationError("name the target once: leave out --to and --site") }
     }
 
     func run() async throws {
-        let api = try LocalAgentClient(options.load())
+        let configuration: Configuration = try options.load()
+        let api: LocalAgentClient = try LocalAgentClient(configuration)
+        guard let target else { return try await runUnplanned(api, isBridge: configuration.replication.mode == .async) }
+        let cluster: ClusterStatus = try await api.cluster()
+        if cluster.bridge == true {
+            let sites: BridgeSites = BridgeSites(cluster, local: configuration.node.id)
+            return try await PlannedSwitchover(
+                api: api, sites: sites, plan: plan, acceptsDifferences: acceptDifferences
+            )
+            .run(to: target)
+        }
+        var command: SwitchoverCommand = self
+        if cluster.members.contains(where: { $0.id == target }) {
+            command.advanced.to = target
+        } else {
+            command.advanced.site = target
+        }
+        if !yes, !dryRun {
+            try ConfirmationPrompt.askAtTerminal("The writes will pause briefly, and move to \(target).")
+        }
+        try await command.runUnplanned(api, isBridge: false)
+    }
+
+    /// The forms without a name. Scripts read their output, so only a terminal gets a bridge's own words.
+    private func runUnplanned(_ api: LocalAgentClient, isBridge: Bool) async throws {
         if force, !dryRun {
             // Do a dry run first, so that the user is not asked to confirm a switchover that would be refused.
             let trial = SwitchoverRequest(to: to, site: site, force: true, dryRun: true)
@@ -42,8 +92,11 @@ struct SwitchoverCommand: AsyncParsableCommand {
         if json { return body.printAsIs() }
         let result = try api.decode(SwitchoverResult.self, from: body)
         if dryRun, let risk = result.risk { printError(risk + "\n") }
-        if dryRun { return print("it could be done now: \(result.leaderID) would lead") }
         let pause = result.pauseMS.map { "; writes paused for \($0) ms" } ?? ""
+        if isBridge, isatty(STDOUT_FILENO) == 1 {
+            return print("the site of \(result.leaderID) \(dryRun ? "could become" : "is") the primary\(pause)")
+        }
+        if dryRun { return print("it could be done now: \(result.leaderID) would lead") }
         print("\(result.leaderID) leads, term \(result.term)\(pause)")
     }
 

@@ -53,39 +53,11 @@ struct VerifyCommand: AsyncParsableCommand {
     private func follow(_ api: LocalAgentClient, from started: DataVerificationStatus) async throws
         -> DataVerificationStatus
     {
-        var run: Run = Run(started: started)
+        var run: VerificationRun = VerificationRun(started: started)
         return try await JobFollower(isQuiet: json, skipsStaleReport: true).follow {
             try await api.status()
         } assess: {
             try run.progress(in: $0.verification)
-        }
-    }
-
-    /// Tells the verification that this command has started from earlier and later ones. A follower's status lags
-    /// behind the leader's.
-    struct Run {
-        let started: DataVerificationStatus
-        var hasBegun: Bool = false
-
-        mutating func progress(in status: DataVerificationStatus?) throws(CLIError)
-            -> JobFollower.Progress<DataVerificationStatus>
-        {
-            let lost: CLIError = CLIError(
-                "the agent has no result of this comparison, because it was restarted or another one has begun; run "
-                    + "`wolfscale verify` again")
-            guard let status else { return .missing(lost) }
-            if let id = status.id, let own = started.id, id != own {
-                guard hasBegun else { return .missing(lost) }
-                throw CLIError(
-                    "another comparison has replaced this one; run `wolfscale verify` again when it has ended")
-            }
-            if let table = status.table {
-                hasBegun = true
-                return .running(
-                    table.isEmpty ? nil : "comparing \(table)" + TransferEstimate.suffix(status.secondsLeft))
-            }
-            let hasFinished: Bool = status.finishedAt != nil && status.finishedAt != started.finishedAt
-            return hasFinished || status.failure != nil ? .ended(status) : .missing(lost)
         }
     }
 
@@ -94,7 +66,7 @@ struct VerifyCommand: AsyncParsableCommand {
             try status.printAsJSON()
             if status.failure != nil { throw ExitCode.failure }
         } else {
-            for line in Self.findings(status) { print(line.escapingControlCharacters()) }
+            for line in status.findings { print(line.escapingControlCharacters()) }
             if let failure = status.failure {
                 throw CLIError(
                     failure.addingRemedy(
@@ -113,19 +85,6 @@ struct VerifyCommand: AsyncParsableCommand {
             if status.differences.contains(where: { $0.endpoint != nil }) { print(Self.nodeAdvice) }
         }
         if status.differs { throw ExitCode.failure }
-    }
-
-    static func findings(_ status: DataVerificationStatus) -> [String] {
-        func keys(_ one: DataVerificationStatus.RowDifference) -> String {
-            one.keys.isEmpty ? "" : ", at the keys: " + one.keys.joined(separator: " ")
-        }
-        let left: String? = status.nodesLeft.map {
-            "compared the definitions, but not the rows, of \($0.joined(separator: ", ")); add --all-nodes for those"
-        }
-        var lines: [String] = status.skipped.map { "not compared: \($0)" } + [left].compactMap(\.self)
-        lines += (status.definitions ?? []).map(\.text)
-        lines += (status.repaired ?? []).map { "repaired \($0.table) at \($0.place)\(keys($0))" }
-        return lines + status.differences.map { "\($0.place) differs in \($0.table)\(keys($0))" }
     }
 
     private static let nodeAdvice: String = """

@@ -22,7 +22,8 @@ struct ConfigFileOption: ParsableArguments {
         if let config {
             guard FileManager.default.fileExists(atPath: config) else {
                 throw CLIError(
-                    "\(config) does not exist; `wolfscale init --node-id ID --output \(config)` makes one")
+                    "\(config) does not exist; `wolfscale init --node-id ID --output \(config)` makes one for a cluster, and "
+                        + "`wolfscale bridge create` or `bridge join` for a bridge")
             }
             return config
         }
@@ -30,7 +31,8 @@ struct ConfigFileOption: ParsableArguments {
         else {
             throw CLIError(
                 "there is no configuration (looked for \(ConfigFileOption.places.joined(separator: ", "))); "
-                    + "`wolfscale init --node-id ID` makes one, --config names one elsewhere")
+                    + "`wolfscale bridge create` or `wolfscale init --node-id ID` makes one, --config names one elsewhere"
+            )
         }
         return found
     }

@@ -4,6 +4,7 @@ import AccessControl
 import Config
 import Cryptography
 import Foundation
+import Galera
 import NIOCore
 import NIOHTTP1
 import Platform
@@ -14,13 +15,17 @@ struct LocalAgentClient: Sendable {
     let base: String
     private let token: String?
     private let file: String
+    private let hasLeftBridge: Bool
     private let caller: AgentHTTPClient
     /// The API's Unix socket, which needs no token. Nil if the environment overrides the API's address.
     private let socket: String?
     private static let answerBytesMax = 16 << 20
+    /// The limit for a request that surveys both sites.
+    static let surveyTimeout: Duration = .seconds(250)
 
     init(_ configuration: Configuration) throws(CLIError) {
         file = configuration.file ?? "the configuration"
+        hasLeftBridge = configuration.hasLeftBridge
         guard let address = configuration.localAPI else {
             throw CLIError(
                 """
@@ -113,6 +118,10 @@ struct LocalAgentClient: Sendable {
             CLIError(
                 "the agent at \(base) shows a certificate that this command does not trust (\(error)); api.tls_ca names the "
                     + "authority that signed it")
+        case .unreachable where hasLeftBridge:
+            CLIError(
+                "this host's agent was removed from its bridge. To use the host again, run `wolfscale bridge create` or "
+                    + "`wolfscale bridge join`")
         case .unreachable:
             CLIError(
                 "no agent answers at \(base): is it running? Look at `systemctl status wolfscale`. "

@@ -3,10 +3,16 @@ import Platform
 
 /// Asks the user to confirm an action. The prompt goes to standard error, so that `--json` output stays parseable.
 enum ConfirmationPrompt {
+    /// Nil at the end of the input.
+    static func answer(to question: String) -> String? {
+        FileHandle.standardError.write(Data(question.escapingControlCharacters(keepsLayout: true).utf8))
+        let answer: String? = readLine()
+        if answer == nil { printError("") }
+        return answer
+    }
+
     static func ask(_ question: String) throws(CLIError) {
-        FileHandle.standardError.write(
-            Data("\(question.escapingControlCharacters(keepsLayout: true)) Type yes to continue: ".utf8))
-        guard readLine() == "yes" else {
+        guard answer(to: "\(question) Type yes to continue: ") == "yes" else {
             throw CLIError(
                 "nothing was done, because the answer was not yes; run the command again, and type yes to confirm")
         }
@@ -82,5 +88,16 @@ struct TextTable {
             let line = cells.joined(separator: "  ")
             return String(line.reversed().drop { $0 == " " }.reversed())
         }.joined(separator: "\n")
+    }
+}
+
+enum ByteCount {
+    static func text(_ bytes: UInt64) -> String {
+        switch bytes {
+        case ..<(10 << 10): "\(bytes) B"
+        case ..<(10 << 20): "\(bytes >> 10) KB"
+        case ..<(10 << 30): "\(bytes >> 20) MB"
+        default: "\(bytes >> 30) GB"
+        }
     }
 }

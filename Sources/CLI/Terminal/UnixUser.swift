@@ -13,11 +13,16 @@ struct UnixUser {
 
     /// Tests file access by running `test` as this user, so that groups, ACLs and parent folders count.
     func may(_ access: FilePermission, _ path: String) -> Bool {
-        var command = ["/usr/bin/test", access.rawValue, path]
-        if geteuid() == 0, let setpriv = MariaDBExecutable.find("setpriv"), let group = getpwnam(name)?.pointee.pw_gid {
-            command = [setpriv, "--reuid=\(name)", "--regid=\(group)", "--init-groups"] + command
-        }
-        return (try? ChildProcess.spawn(command, log: "/dev/null")).flatMap { ChildProcess.wait(for: $0) } == 0
+        let test: [String] = command(["/usr/bin/test", access.rawValue, path])
+        return (try? ChildProcess.spawn(test, log: "/dev/null")).flatMap { ChildProcess.wait(for: $0) } == 0
+    }
+
+    /// The arguments that run a program as this user. Only root can change the user.
+    func command(_ arguments: [String]) -> [String] {
+        guard geteuid() == 0, let setpriv = MariaDBExecutable.find("setpriv"),
+            let group = getpwnam(name)?.pointee.pw_gid
+        else { return arguments }
+        return [setpriv, "--reuid=\(name)", "--regid=\(group)", "--init-groups"] + arguments
     }
 }
 

@@ -76,8 +76,7 @@ extension BridgeRoleMachine {
         guard divergedAt == nil else { return }
         divergedAt = lsn
         if state == .drilling { return }
-        let reason =
-            "another site took over by force after LSN \(lsn.previous): it lacks this site's later writes"
+        let reason = "another site took over by force, and lacks this site's last writes"
         note(.diverged, reason)
         setSite(.closed)
         enter(.diverged(reason: reason), .close)

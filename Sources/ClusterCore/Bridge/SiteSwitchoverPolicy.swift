@@ -48,14 +48,14 @@ public struct SiteSwitchoverPolicy: Sendable, Hashable {
         self.to = to
     }
 
-    /// The decision for `wolfscale switchover --to TARGET`, which must lose no write.
+    /// The decision for `wolfscale switchover TARGET`, which must lose no write.
     public var planned: Decision {
         switch (source, target) {
         case (.silent, _):
             .refuse(
                 reason:
                     "\(from) does not answer, so nobody knows what was written last at its site. Start its agent, or restore "
-                    + "the link. If that site is lost, run `wolfscale switchover --force` on \(to), which can lose unshipped writes"
+                    + "the link. If that site is lost, run `wolfscale failover` on \(to), which can lose unshipped writes"
             )
         case (_, .silent): .refuse(reason: "\(unreachableTarget) Nothing has to move: \(from) keeps the writes for it")
         case (.closed, .troubled(let reason)): .refuse(reason: bothTroubled(reason))
@@ -64,14 +64,14 @@ public struct SiteSwitchoverPolicy: Sendable, Hashable {
         case (.troubled(let reason), .ready):
             .refuse(
                 reason:
-                    "what was written last at the site of \(from) may not be in the log: \(reason). Repair that, or move without "
-                    + "those writes: run `wolfscale switchover --force` on \(to)")
+                    "what was written last at the site of \(from) may not be in the log: \(reason). `wolfscale status` has the "
+                    + "next step for that site. To move without those writes, run `wolfscale failover` on \(to)")
         case (.running, .ready(let behind)), (.closed, .ready(let behind)):
             behind > Self.behindMax ? .refuse(reason: lagging(behind)) : .drain
         }
     }
 
-    /// The decision for `wolfscale switchover --force`, which may lose writes where that is unavoidable.
+    /// The decision for `wolfscale failover`, which may lose writes where that is unavoidable.
     public var forced: Decision {
         switch (source, target) {
         case (.closed, .troubled(let reason)), (.troubled, .troubled(let reason)): .refuse(reason: bothTroubled(reason))
@@ -79,13 +79,13 @@ public struct SiteSwitchoverPolicy: Sendable, Hashable {
         case (_, .silent):
             .refuse(
                 reason:
-                    "\(unreachableTarget) If only the link between the sites is down, run `wolfscale switchover --force` on \(to)"
+                    "\(unreachableTarget) If only the link between the sites is down, run `wolfscale failover` on \(to)"
             )
         case (.busy(let state), _): .refuse(reason: busy(state))
         case (.silent, .ready): .takeOver
         case (.running, .ready), (.closed, .ready):
             .refuse(
-                reason: "the site of \(from) works, so nothing has to be lost: run `wolfscale switchover --to \(to)`")
+                reason: "the site of \(from) works, so nothing has to be lost: run `wolfscale switchover \(to)`")
         // The primary site's agent still has the whole log, so the target can catch up first.
         case (.troubled, .ready(let behind)): behind > Self.behindMax ? .refuse(reason: lagging(behind)) : .abandon
         }
@@ -101,7 +101,7 @@ public struct SiteSwitchoverPolicy: Sendable, Hashable {
 
     private func bothTroubled(_ reason: String) -> String {
         "\(unready(reason)). If neither site can be repaired, stop the agent of the site that you give up, and run "
-            + "`wolfscale switchover --force` at the other"
+            + "`wolfscale failover` at the other"
     }
 
     private func lagging(_ behind: UInt64) -> String {

@@ -58,7 +58,7 @@ package struct SettingDefinition: Sendable {
     var defaultValue: SettingValue? { read(Configuration()) }
 
     /// Describes the valid values, for error messages.
-    var expectedValues: String {
+    package var expectedValues: String {
         switch kind {
         case .text, .secret: "a text in quotes"
         case .address(let anyPort): "an address as \"host:port\"" + (anyPort ? "" : " with a port from 1 to 65535")
@@ -86,7 +86,7 @@ package struct SettingDefinition: Sendable {
     }
 
     /// Parses the value of an environment variable; nil if it is invalid.
-    func parse(_ text: String) -> SettingValue? {
+    package func parse(_ text: String) -> SettingValue? {
         let value: SettingValue?
         switch kind {
         case .text, .secret, .address, .path, .choice: value = .text(text)

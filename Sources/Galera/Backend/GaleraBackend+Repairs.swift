@@ -15,7 +15,25 @@ import WANLink
 extension GaleraBackend: SiteRepairOperations {
     package var siteRepair: (any SiteRepairOperations)? { self }
     package var reloadStatus: SiteDataReloadStatus { operations.reload.status }
+    package var raisedCounters: RaisedCounters { site.counters.result }
     package var drillStatus: DrillStatus { operations.drill.status }
+
+    package func repairPlan(hasPendingOrphans: Bool) -> SiteRepairPlan {
+        var policy: SiteRepairPolicy = SiteRepairPolicy(facts: operations.runner.policy.facts, problem: problem)
+        policy.hasPendingOrphans = hasPendingOrphans
+        policy.hasCorrections = site.memory.isApplierStopped == true
+        policy.differingTables = site.memory.differences?.known.map(\.table) ?? []
+        policy.standbyForGap =
+            monitor.lacksBinlogs ? cluster.succession.nextSite?.id ?? cluster.otherSites.first?.id : nil
+        policy.lagSeconds = lagSeconds ?? 0
+        policy.progress =
+            switch policy.facts.running {
+            case .reload?, .resync?: reloadStatus.description + (reloadStatus.failure.map { " (after: \($0))" } ?? "")
+            case .adoption?: adoptionStatus.step
+            case .drill?, nil: "ending the drill"
+            }
+        return policy.plan
+    }
 
     package func startDrill(_ request: DrillStartRequest) async throws(AdministrationError) -> DrillStatus {
         try await operations.drill.start(request)

@@ -1,5 +1,7 @@
+import APIModel
 import ClusterCore
 import MariaDBClient
+import MariaDBWire
 import NIOCore
 import Orphans
 import Platform
@@ -154,6 +156,8 @@ package protocol NodeWriting: AnyObject, Sendable {
     func syncToDisk() async throws(SQLError)
     /// Enables the events, given as `schema.name`, on this node only. Returns a message for each failure.
     func enableEvents(_ names: Set<ExactText>) async throws(SQLError) -> [String]
+    /// Moves the `AUTO_INCREMENT` counters and the sequences among `tables` ahead, in that order, until the time is up.
+    func raiseCounters(of tables: [TableName], within limit: Duration) async throws(SQLError) -> RaisedCounters
     /// Reverses binlog transactions, all of them or none. Returns why that is impossible; nil on success.
     func undo(_ transactions: [ByteBuffer], isDryRun: Bool) async throws(SQLError) -> String?
 }

@@ -39,7 +39,9 @@ extension SiteOperations {
         }
         guard site.awaitsAdoption else { return problem }
         let reason: String = automatic.failure(of: .adopt) ?? adoption.progress.failure ?? need.description
-        return Problem(.awaitingAdoption, reason: reason.replacing("\n", with: " "))
+        return Problem(
+            .awaitingAdoption, reason: reason.replacing("\n", with: " "),
+            advice: RepairAdvice.adopt.text(for: identity.nodeID))
     }
 
     var resyncProblem: Problem? {

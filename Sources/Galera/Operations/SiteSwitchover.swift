@@ -55,8 +55,10 @@ final class SiteSwitchover: GaleraSiteComponent {
 
     /// - Returns: Nil if the request must be forwarded to the leader.
     func run(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
-        guard state == .drilling, request.force == true, [nil, identity.nodeID].contains(request.to),
-            [nil, configuration.node.site].contains(request.site)
+        if request.raiseCounters == true, request.force == true, request.dryRun != true, try isOwn(request) {
+            site.counters.request()
+        }
+        guard state == .drilling, request.force == true, try isOwn(request)
         else { return try await move(request) }
         var preview: SwitchoverRequest = request
         preview.dryRun = true
@@ -79,23 +81,15 @@ final class SiteSwitchover: GaleraSiteComponent {
 
     private func move(_ request: SwitchoverRequest) async throws(AdministrationError) -> SwitchoverResult? {
         guard !cluster.otherSites.isEmpty || !cluster.isLeader else {
-            throw .refused(reason: "there is no other site to move the writes to; `wolfscale members` lists the sites")
+            throw .refused(reason: "there is no other site to move the writes to; `wolfscale status` lists the sites")
         }
-        var request = request
-        // A bridge has one agent at each site.
-        if let site = request.site {
-            let members: [Member] = cluster.membership.members.filter { $0.site == site }
-            guard let member = members.first(where: { $0.galera != nil }) ?? members.first else {
-                throw .notFound(reason: "no member has node.site = \"\(site)\"; `wolfscale members` lists the sites")
-            }
-            request.to = member.id
-        }
+        let named: Member? = try namedTarget(of: request)
         await cluster.awaitFirstReports()
         let unnoticedNeed: CopyNeed? = request.force == true ? try await unnoticedNeed() : nil
         let leads = cluster.leadsForOwnSite && !runner.needsForcedTakeover
         if !leads, !runner.needsForcedTakeover, hasLeaderToAsk { return nil }
         let isForced = request.force == true
-        let target = try moveTarget(request.to, leads: leads, isForced: isForced)
+        let target = try moveTarget(named, leads: leads, isForced: isForced)
         if target.number == identity.number ? applyDelay.isInForce : cluster.isDelayed(target) {
             throw .refused(reason: target.delayObstacle)
         }
@@ -145,33 +139,45 @@ final class SiteSwitchover: GaleraSiteComponent {
         }
     }
 
-    private func moveTarget(_ id: String?, leads: Bool, isForced: Bool) throws(AdministrationError) -> Member {
-        let membership = cluster.membership
-        let own = membership[identity.number]
-        guard let target = id.map({ membership[id: $0] }) ?? (leads ? cluster.succession.nextSite : own) else {
-            throw id.map { .notFound(reason: "there is no member \($0)") }
-                ?? .refused(reason: "there is no other site to switch over to; `wolfscale members` lists the sites")
+    /// The site that the request names. Without a name, a request that a standby site has forwarded is for that site.
+    private func namedTarget(of request: SwitchoverRequest) throws(AdministrationError) -> Member? {
+        guard let name = request.site ?? request.to else {
+            return request.origin.flatMap { cluster.membership[id: $0] }.flatMap { $0.galera == nil ? nil : $0 }
+        }
+        guard let member = cluster.membership.agent(named: name) else {
+            throw .notFound(reason: "there is no site \(name); `wolfscale status` lists the sites")
+        }
+        return member
+    }
+
+    private func isOwn(_ request: SwitchoverRequest) throws(AdministrationError) -> Bool {
+        try [nil, identity.number].contains(namedTarget(of: request)?.number)
+    }
+
+    private func moveTarget(_ named: Member?, leads: Bool, isForced: Bool) throws(AdministrationError) -> Member {
+        guard let target = named ?? (leads ? cluster.succession.nextSite : cluster.membership[identity.number]) else {
+            throw .refused(reason: "there is no other site to switch over to; `wolfscale status` lists the sites")
         }
         guard target.galera != nil else {
             throw .refused(
                 reason:
                     """
                     \(target.id) has no Galera cluster, so it cannot become the primary; name the agent of a site \
-                    from `wolfscale members`
+                    from `wolfscale status`
                     """)
         }
         let isOwn = target.number == identity.number
         if leads, isOwn {
             let other =
                 cluster.succession.nextSite.map {
-                    ". To move to the other site, run `wolfscale switchover --to \($0.id)`"
+                    ". To move to the other site, run `wolfscale switchover \($0.id)`"
                 } ?? ""
-            throw .refused(reason: "\(target.id) leads already" + other)
+            throw .refused(reason: "the site of \(target.id) is the primary already" + other)
         }
         if !leads, !isOwn, isForced {
             throw .refused(
                 reason:
-                    "nobody leads, so \(target.id) must take over itself: run `wolfscale switchover --force` there, which can lose unshipped writes"
+                    "the primary site does not answer, so \(target.id) must take over itself: run `wolfscale failover` there, which can lose unshipped writes"
             )
         }
         return target
@@ -282,7 +288,7 @@ final class SiteSwitchover: GaleraSiteComponent {
 
     private func wrongDataRisk(at member: Member) -> String {
         differingTables(at: member).map {
-            "\nThe site of \(member.id) is known to differ from the primary site in \($0)."
+            "\nThe site of \(member.id) is known to differ from the primary site in \($0.escapingControlCharacters())."
         } ?? ""
     }
 
@@ -307,7 +313,7 @@ final class SiteSwitchover: GaleraSiteComponent {
         if let ahead = cluster.memberAhead(among: cluster.otherSites.filter { $0 != cluster.sourceSite }) {
             throw .refused(
                 reason:
-                    "\(ahead.id) has writes that this site lacks: run `wolfscale switchover --force` there, or stop its agent"
+                    "\(ahead.id) has writes that this site lacks: run `wolfscale failover` there, or stop its agent"
             )
         }
         if dryRun {
@@ -316,13 +322,13 @@ final class SiteSwitchover: GaleraSiteComponent {
                 contact.map { "last seen \(Int($0 / .seconds(1))) s ago" }
                 ?? "not seen since this agent started"
             let trouble = state.trouble.map {
-                "\nThis site takes no writes until you fix this (`wolfscale status` has the steps): \(site.named($0))"
+                "\nThis site takes no writes until `wolfscale repair` has succeeded there: \(site.named($0).escapingControlCharacters())"
             }
             return SwitchoverResult(
                 leaderID: identity.nodeID, term: cluster.term.forced(by: identity.number),
                 risk: "This makes the site of \(identity.nodeID) the primary without asking \(other), \(heard).\n"
-                    + "What that site wrote after LSN \(cluster.committed) is not here: it will be missing, and is exported there as "
-                    + "orphans when it comes back. Writes that clients still make there now belong to it."
+                    + "What that site wrote\(lastReceived) will be missing here, and so will any writes that it still takes. "
+                    + "They are saved as orphans when it comes back."
                     + (site.lossLimit.excessiveLoss.map { "\nThis site will lack \($0)." } ?? "")
                     + (needsRepair ? trouble ?? "" : "") + (mayDiffer ? Self.differenceRisk : "")
                     + wrongDataRisk(at: own)
@@ -331,7 +337,7 @@ final class SiteSwitchover: GaleraSiteComponent {
                         ? "\nThis ends the drill. Its writes are discarded before this site takes any others." : ""))
         }
         let membership = cluster.membership.takenOver(by: own)
-        history.record("switchover", "forced: this node is the only voter from now on, after LSN \(cluster.last)")
+        history.record("switchover", "failover: this site takes over without what \(other) wrote\(lastReceived)")
         logger.critical(
             """
             this site takes the writes by force: what only the other one has is missing here until you bring it \
@@ -342,6 +348,13 @@ final class SiteSwitchover: GaleraSiteComponent {
             try consensus.forceMembership(membership)
         } catch { throw .unavailable(reason: "\(error)", retryAfterSeconds: 1) }
         return SwitchoverResult(leaderID: identity.nodeID, term: cluster.term)
+    }
+
+    /// Where this agent's copy of the primary site's writes ends, such as " after GTID 1-101-7 (2027-01-04T17:42:16Z)".
+    private var lastReceived: String {
+        let (position, time): (GTIDPosition, String?) = cluster.log.lastTransaction
+        guard let gtid = cluster.sourceSite?.galera.flatMap({ position[$0.domain] }) else { return " last" }
+        return " after GTID \(gtid)" + (time.map { " (shipped by \($0))" } ?? "")
     }
 
     private var mayDiffer: Bool { state.serving == .provisioning || cluster.sourceSite?.galera?.unproven != nil }

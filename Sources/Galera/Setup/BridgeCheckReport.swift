@@ -53,7 +53,7 @@ package struct BridgeCheckReport: Encodable {
     /// Surveys the cluster of the node at `address`. Changes nothing. Blocks.
     ///
     /// - Parameter number: The number that `wolfscale bridge prepare` would be given.
-    package init(from address: PeerAddress, login: SQLLogin, number: UInt32?) throws {
+    package init(from address: PeerAddress, login: SQLLogin, number: UInt32?, renumbers: Bool = false) throws {
         let survey = GaleraSurvey(from: [address], login: login)
         defer { survey.close() }
         if let error = survey.sessions.failures.first?.error {
@@ -62,7 +62,7 @@ package struct BridgeCheckReport: Encodable {
         }
         guard let first = survey.nodes.first else { throw CLIError(survey.unreadable.joinedAsLines()) }
         let session = survey[first].session
-        let plan = PreparationPlan(survey.nodes, PreparationPlan.Numbering(number: number))
+        let plan = PreparationPlan(survey.nodes, PreparationPlan.Numbering(number: number, replacesDomain: renumbers))
         try Self.requirePrivileges(session)
         if first.configuration.systemTableFailure != nil {
             // The server then refuses the queries for the rest of the report.

@@ -19,6 +19,8 @@ package struct GaleraSitePreparation {
     /// The features whose privileges the agent's account gets; empty if the administrator named none.
     package var features: [BridgeFeature] = []
     package var isDryRun: Bool = false
+    /// Keeps status from warning that the nodes have started without the option file, until they start again.
+    package var expectsOptionFile: Bool = false
 
     package init(configuration: Configuration, administrator: SQLLogin, say: @escaping (String) -> Void) {
         self.configuration = configuration
@@ -32,6 +34,9 @@ package struct GaleraSitePreparation {
         /// The nodes that need a restart with the new option file.
         package var restarts: [String]
         package var isOrdinaryServer: Bool
+        package var domain: UInt32
+        /// The changes that were made, or that would be in a dry run, each with the node's address.
+        package var changes: [(node: String, summary: String)]
     }
 
     package func run(for agent: SQLLogin) throws -> RemainingSetup {
@@ -46,10 +51,14 @@ package struct GaleraSitePreparation {
             try survey.nodes.flatMap { node in try account.changes(on: survey[node]).map { (node, $0) } }
             + survey.nodes.flatMap { node in plan.changes(on: node).map { (node, $0) } }
             + siteRecordChanges(survey, plan)
-        if !isDryRun, !changes.isEmpty { record(changes, of: plan, after: earlier) }
+        if !isDryRun, !changes.isEmpty || expectsOptionFile { record(changes, of: plan, after: earlier) }
         let keepsDomain: Bool = survey.nodes[0].loggingDomain == plan.domain
         let closer = isDryRun || keepsDomain || plan.isOrdinaryServer ? nil : try FormerDomainCloser(survey)
-        for (node, change) in changes { try apply(change.summary, change.statements, on: survey[node]) }
+        for (node, change) in changes {
+            try apply(change.summary, on: node.name) { () throws(SQLError) in
+                try survey[node].runLocally(change.statements)
+            }
+        }
         let alignment = GTIDAlignment(survey: survey)
         if try alignment.isNeeded(for: plan, isInBridge: configuration.hasLog) {
             say("\(isDryRun ? "would " : "")align the nodes' GTIDs, by a write to \(MarkerTransactionTable.table)")
@@ -66,7 +75,8 @@ package struct GaleraSitePreparation {
             }
         }
         return RemainingSetup(
-            optionFile: plan.optionFile, restarts: plan.restarts, isOrdinaryServer: plan.isOrdinaryServer)
+            optionFile: plan.optionFile, restarts: plan.restarts, isOrdinaryServer: plan.isOrdinaryServer,
+            domain: plan.domain, changes: changes.map { ($0.name, $1.summary) })
     }
 
     /// On an ordinary server, choosing a GTID needs `BINLOG REPLAY`, which comes with repairs.
@@ -87,19 +97,43 @@ package struct GaleraSitePreparation {
     /// - Parameter confirm: Called with the effect on replicas, if there is one. It throws to cancel.
     /// - Returns: The agent's accounts that remain, because the record does not have their creation.
     package func undo(confirm: (String) throws -> Void) throws -> [String] {
-        let path = PreparationRecord.path(configuration)
-        guard var record = try PreparationRecord.load(configuration) else {
-            throw CLIError("there is nothing to undo: `wolfscale bridge prepare` has recorded no changes in \(path)")
+        guard try PreparationRecord.load(configuration) != nil else {
+            throw CLIError(
+                "there is nothing to undo: `wolfscale bridge prepare` has recorded no changes in "
+                    + PreparationRecord.path(configuration))
         }
+        return try reverse(keepsSettings: false, confirm: confirm).remainingAccounts
+    }
+
+    struct Reversal {
+        /// Whether settings were restored, and whether accounts were dropped.
+        var hasSettings: Bool
+        var hasAccounts: Bool
+        var remainingAccounts: [String]
+    }
+
+    /// - Parameter acceptsNewUUID: For the agent's own login, which no other cluster admits. A bootstrap may have changed
+    ///   the UUID since the record was made.
+    func reverse(keepsSettings: Bool, acceptsNewUUID: Bool = false, confirm: (String) throws -> Void) throws -> Reversal
+    {
+        let path = PreparationRecord.path(configuration)
         let survey = try connect()
         defer { survey.close() }
-        guard record.describes(survey.nodes[0]) else {
+        var record: PreparationRecord =
+            try PreparationRecord.load(configuration)
+            ?? PreparationRecord(cluster: PreparationRecord.name(of: survey.nodes[0]), domain: 0)
+        guard acceptsNewUUID || record.describes(survey.nodes[0]) else {
             throw CLIError(
                 """
                 \(path) belongs to another Galera cluster (\(record.cluster)); nothing was changed. Check that \
                 [[galera.endpoint]] lists the cluster that was prepared on this host
                 """)
         }
+        if keepsSettings {
+            record.changes.removeAll(where: \.isSetting)
+            record.changesGTIDs = false
+        }
+        let undone: [PreparationRecord.Entry] = record.changes
         let replicas = survey.nodes.topology.replicas.map(\.address)
         if record.changesGTIDs, !replicas.isEmpty, !isDryRun {
             try confirm(
@@ -108,9 +142,14 @@ package struct GaleraSitePreparation {
         }
         let leavesDomain = record.changesGTIDs && !isDryRun && survey.nodes[0].loggingDomain == record.domain
         let closer = leavesDomain && !survey.nodes[0].seen.isOrdinaryServer ? try FormerDomainCloser(survey) : nil
+        // The sessions are opened first, because the account that they use may be among those that are dropped.
+        let sessions: [SQLSession] = try survey.sessions.nodes.map { try $0.openLocalSession() }
+        defer { for session in sessions { session.close() } }
         for (index, change) in record.changes.enumerated().reversed() {
-            guard let node = survey.sessions.nodes.first(where: { $0.name == change.node }) else { continue }
-            try apply("undo \"\(change.summary)\"", change.undo, on: node)
+            guard let place = survey.sessions.nodes.firstIndex(where: { $0.name == change.node }) else { continue }
+            try apply("undo \"\(change.summary)\"", on: change.node) { () throws(SQLError) in
+                for statement in change.undo { try sessions[place].query(statement) }
+            }
             record.changes.remove(at: index)
             if !isDryRun { try record.save(configuration) }
         }
@@ -123,34 +162,16 @@ package struct GaleraSitePreparation {
         }
         if !isDryRun, record.changes.isEmpty { try DurableFile.remove(path) }
         let user: String = configuration.database.user
-        return try survey.sessions.nodes[0].session
+        let accounts: [String] = try survey.sessions.nodes[0].session
             .query("SELECT Host FROM mysql.global_priv WHERE User = \(value: user)").rows
             .map { GaleraAccountName(user: user, host: $0[0] ?? "").quoted.text }
+        return Reversal(
+            hasSettings: undone.contains(where: \.isSetting), hasAccounts: undone.contains(where: \.isNewAccount),
+            remainingAccounts: accounts)
     }
 
-    /// Surveys the cluster. Throws unless all of its nodes, and no others, can be read.
     private func connect() throws(CLIError) -> GaleraSurvey {
-        let survey = GaleraSurvey(from: configuration.galeraAddresses, login: administrator)
-        if let (address, error) = survey.sessions.failures.first {
-            // The client's own errors, from 2000 on, mean that no server has refused the login.
-            guard error.errno < 2_000 else {
-                throw CLIError(
-                    "cannot log in at \(address): \(error.message). Start that node, or correct [[galera.endpoint]] or the TLS settings"
-                )
-            }
-            throw CLIError(
-                """
-                cannot log in at \(address) as \(administrator.user): \(error.message)
-                If administrators may log in only on the nodes themselves, run `sudo mariadb` on one of them, and there:
-                  CREATE USER wolfscale_setup@'%' IDENTIFIED BY 'a password';
-                  GRANT ALL PRIVILEGES ON *.* TO wolfscale_setup@'%' WITH GRANT OPTION;
-                Then run this command with --admin wolfscale_setup, and drop that account afterwards
-                """)
-        }
-        if let problem = survey.mixedClusters ?? survey.unreadable.first ?? survey.sessions.unreachableMembers.first {
-            throw CLIError(problem)
-        }
-        return survey
+        try GaleraSurvey(ofAllNodesAt: configuration.galeraAddresses, administrator: administrator)
     }
 
     private func plan(_ nodes: [SurveyedNode], after earlier: PreparationRecord?) throws(CLIError) -> PreparationPlan {
@@ -182,19 +203,18 @@ package struct GaleraSitePreparation {
         if let earlier, earlier.cluster == record.cluster { record = earlier }
         (record.domain, record.changesGTIDs) = (plan.domain, record.changesGTIDs || plan.changesGTIDs)
         let entries = changes.map { PreparationRecord.Entry(node: $0.name, summary: $1.summary, undo: $1.undo) }
+        if expectsOptionFile, !configuration.hasLog { record.runsBeforeSetup = Set(plan.nodes.map(\.seen.nodeID)) }
         record.changes += entries.filter { !record.changes.contains($0) }
         do { try record.save(configuration) } catch {
             say("warning: --undo will not know these changes, so keep this output: \(error)")
         }
     }
 
-    private func apply(_ summary: String, _ statements: [SQL], on node: GaleraNodeSessions.ConnectedNode)
-        throws(CLIError)
-    {
-        say("\(node.name): \(isDryRun ? "would " : "")\(summary)")
+    private func apply(_ summary: String, on node: String, _ statements: () throws(SQLError) -> Void) throws(CLIError) {
+        say("\(node): \(isDryRun ? "would " : "")\(summary)")
         guard !isDryRun else { return }
-        do { try node.runLocally(statements) } catch {
-            throw CLIError("cannot \(summary) on \(node.name): \(error). It is safe to run this command again")
+        do { try statements() } catch {
+            throw CLIError("cannot \(summary) on \(node): \(error). It is safe to run this command again")
         }
     }
 }

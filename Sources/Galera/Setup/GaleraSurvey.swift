@@ -64,6 +64,30 @@ struct GaleraSurvey {
         }
     }
 
+    /// Throws unless all nodes of the cluster, and no others, can be read.
+    init(ofAllNodesAt addresses: [PeerAddress], administrator: SQLLogin) throws(CLIError) {
+        self.init(from: addresses, login: administrator)
+        if let (address, error) = sessions.failures.first {
+            // The client's own errors, from 2000 on, mean that no server has refused the login.
+            guard error.errno < 2_000 else {
+                throw CLIError(
+                    "cannot log in at \(address): \(error.message). Start that node, or correct its address or the TLS settings"
+                )
+            }
+            throw CLIError(
+                """
+                cannot log in at \(address) as \(administrator.user): \(error.message)
+                If administrators may log in only on the nodes themselves, run `sudo mariadb` on one of them, and there:
+                  CREATE USER wolfscale_setup@'%' IDENTIFIED BY 'a password';
+                  GRANT ALL PRIVILEGES ON *.* TO wolfscale_setup@'%' WITH GRANT OPTION;
+                Then run this command with --admin wolfscale_setup, and drop that account afterwards
+                """)
+        }
+        if let problem = mixedClusters ?? unreadable.first ?? sessions.unreachableMembers.first {
+            throw CLIError(problem)
+        }
+    }
+
     private static func enabledEvents(_ session: SQLSession) throws(SQLError) -> [String] {
         try session.query(
             "SELECT CONCAT(RTRIM(db), '.', RTRIM(name)) FROM mysql.event WHERE status = 'ENABLED' LIMIT 20"
@@ -94,7 +118,7 @@ struct GaleraSurvey {
             + "list only this site's nodes in [[galera.endpoint]]"
     }
 
-    fileprivate func summary(watchingForWrites: Bool) throws -> SiteSummary {
+    func summary(watchingForWrites: Bool) throws -> SiteSummary {
         guard let node = nodes.first(where: \.seen.isReady) else {
             let reasons =
                 sessions.failures.map { "\($0.address): \($0.error)" } + unreadable

@@ -18,13 +18,19 @@ extension NodeChange {
 }
 
 extension GaleraNodeSessions.ConnectedNode {
-    /// Runs statements on this node only.
-    func runLocally(_ statements: [SQL]) throws(SQLError) {
-        // On MariaDB 11.8, a session that turns wsrep_on back on can send write sets that the other nodes cannot read,
-        // and they leave the cluster. So this session is not reused.
+    /// A session whose statements affect this node only.
+    ///
+    /// On MariaDB 11.8, a session that turns wsrep_on back on can send write sets that the other nodes cannot read, and
+    /// they leave the cluster. So the session must not be used for anything else.
+    func openLocalSession() throws(SQLError) -> SQLSession {
         let session = try SQLSession(login)
-        defer { session.close() }
         try session.query("SET SESSION wsrep_on = OFF, sql_log_bin = 0")
+        return session
+    }
+
+    func runLocally(_ statements: [SQL]) throws(SQLError) {
+        let session: SQLSession = try openLocalSession()
+        defer { session.close() }
         for statement in statements { try session.query(statement) }
     }
 }

@@ -11,6 +11,9 @@ struct PreparationRecord: Codable, Equatable {
         var node: String
         var summary: String
         var undo: [SQL]
+
+        var isSetting: Bool { undo.first?.text.hasPrefix("SET GLOBAL") == true }
+        var isNewAccount: Bool { undo.first?.text.hasPrefix("DROP USER") == true }
     }
 
     /// The ``name(of:)`` of the prepared cluster.
@@ -20,6 +23,8 @@ struct PreparationRecord: Codable, Equatable {
     var changesGTIDs: Bool = false
     /// The changes, oldest first. Each is recorded before it is made.
     var changes: [Entry] = []
+    /// The ids that the nodes had while `wolfscale bridge create` or `join` set them up. Each start gives a node a new one.
+    var runsBeforeSetup: Set<String>?
 
     /// The cluster's UUID. An ordinary server gets its id only by being prepared, so its address stands for it.
     static func name(of node: SurveyedNode) -> String { node.seen.isOrdinaryServer ? node.name : node.seen.stateID }

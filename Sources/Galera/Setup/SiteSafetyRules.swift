@@ -23,7 +23,7 @@ enum SiteSafetyRules {
             } else { nil }
         return evidence.map {
             "this Galera cluster \($0), but would become a read-only standby. If it is meant to be the primary site, "
-                + "stop the agent \(id), empty its data_dir except for prepared.json, run `wolfscale start --bootstrap` here, and let \(id) "
+                + "run `wolfscale bridge remove` on \(id), and then `wolfscale bridge create` here, and let the other site "
                 + "join. If it is meant to be the standby, run SET GLOBAL read_only = ON on its nodes, and join again"
         }
     }

@@ -53,6 +53,7 @@ final class GaleraSite: NodeComponent {
     private(set) lazy var native: NativeChannelTracker = NativeChannelTracker(self)
     private(set) lazy var filterGuard: FilteredChannelGuard = FilteredChannelGuard(self)
     private(set) lazy var lossLimit: FailoverLossLimit = FailoverLossLimit(self)
+    private(set) lazy var counters: FailoverCounters = FailoverCounters(self)
     private(set) lazy var rollback: RollbackDetector = RollbackDetector(self)
     /// Every node ever polled, indexed by ``GaleraNodeID``. Removed nodes keep their slots.
     private(set) var allEndpoints: [MonitoredGaleraNode] = []
@@ -69,6 +70,8 @@ final class GaleraSite: NodeComponent {
     private(set) lazy var strictMode: StrictGTIDMode = StrictGTIDMode(self)
     private(set) lazy var settings: SiteSettingsMonitor = SiteSettingsMonitor(self)
     private var isPolling = false
+    /// How these nodes have started says nothing about the option file, which they got afterwards.
+    private lazy var runsBeforeSetup: Set<String> = (try? PreparationRecord.load(configuration))?.runsBeforeSetup ?? []
 
     private static let eventsKey = "site_events"
     private static let memoryKey = "site_memory"
@@ -191,7 +194,9 @@ final class GaleraSite: NodeComponent {
             let hasRestarted = seen.nodeID != endpoint.observation?.nodeID
             let startedReadOnly = hasRestarted ? try await endpoint.connection.startedReadOnly() : nil
             if startedReadOnly == true { memory.startedWritable.remove(endpoint.name) }
-            if startedReadOnly == false { memory.startedWritable.insert(endpoint.name) }
+            if startedReadOnly == false, !runsBeforeSetup.contains(seen.nodeID) {
+                memory.startedWritable.insert(endpoint.name)
+            }
             if hasRestarted { (endpoint.defect, endpoint.hasStayedFenced) = (nil, startedReadOnly == true) }
             if hasRestarted { endpoint.drift.forget() }
             if !seen.isReadOnly { endpoint.hasStayedFenced = false }

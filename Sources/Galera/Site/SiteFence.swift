@@ -39,6 +39,7 @@ final class SiteFence: GaleraSiteComponent {
             case .missing: return nil
             case .held, .notRequired:
                 if site.service.isLeftReadOnly(endpoint) || site.service.isOutOfService(endpoint) { return nil }
+                if site.counters.holdsWrites { return nil }
                 return isInCapturedCluster(endpoint) && !sharesVotesWithoutLease && !continuity.isBusy ? false : nil
             }
         }

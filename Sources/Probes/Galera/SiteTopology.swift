@@ -116,7 +116,7 @@ public struct SiteSummary: Sendable, Hashable, Codable {
     public var sendsDifferences: Bool?
     /// Whether the site's agent compares checksums while the other site still computes them; nil from an earlier release.
     public var comparesConcurrently: Bool?
-    /// The values of ``ComparedSettings``. Only a site that asks to join has them.
+    /// The values of ``ComparedSettings``. Only a site that asks to join, and a survey with sizes, have them.
     public var settings: [String: String]?
 
     public init(_ topology: SiteTopology, contents: SiteContents, nodes: [GaleraObservation]) {

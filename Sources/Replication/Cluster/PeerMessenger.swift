@@ -219,7 +219,7 @@ package struct PeerRequestClient {
                     reason = "\(address): \(why)"
                 case .success(.done), .success(.certificate), .success(.baseline), .success(.checks),
                     .success(.accounts), .success(.session), .success(.recovery), .success(.orphans),
-                    .success(.formation), .success(.addresses), .success(.summary):
+                    .success(.formation), .success(.addresses), .success(.summary), .success(.invitation):
                     break
                 case .failure(let error):
                     reason = "\(address): \(error)"
@@ -278,7 +278,7 @@ extension PeerMessenger {
         case .tryLater(let reason): throw AgentError("\(member.id) answers: \(reason)")
         case .refused(let reason): throw ComparisonRefused(description: "\(member.id) answers: \(reason)")
         case .welcome, .askLeader, .certificate, .baseline, .accounts, .session, .recovery, .orphans, .formation,
-            .addresses, .summary:
+            .addresses, .summary, .invitation:
             throw AgentError("cannot read the answer of \(member.id). Install the same release of WolfScale everywhere")
         }
     }

@@ -50,6 +50,8 @@ package enum PeerRequest: Codable, Sendable {
         package var secret: [UInt8]
         /// A signing request, PEM.
         package var request: String
+        /// Asks for the ``BridgeInvitation`` instead of a certificate. The token stays unused.
+        package var isPreview: Bool?
 
         package init(secret: [UInt8], request: String) {
             self.secret = secret
@@ -106,6 +108,7 @@ package enum PeerAnswer: Codable, Sendable {
     case formation(ClusterFormation.Report)
     case addresses([NodeNumber: String])
     case summary(SiteSummary)
+    case invitation(BridgeInvitation)
 
     package struct IssuedCertificate: Codable, Sendable {
         /// The issued certificate. It and the CA's certificate are in PEM.

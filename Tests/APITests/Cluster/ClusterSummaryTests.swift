@@ -106,9 +106,9 @@ import Testing
         let capture = summary(.stalled, .active, bridge: true)
         #expect(capture.hasPrefix("Degraded: applications write at db1, but not all writes cross the bridge."))
         let leaderless = summary(.active, .active, leader: nil, bridge: true)
-        #expect(leaderless.hasPrefix("No leader: nothing crosses the bridge."))
+        #expect(leaderless.hasPrefix("No primary site: nothing crosses the bridge."))
         let waiting = summary(.offline, .stalled, witness: .active, leader: "w", bridge: true)
-        #expect(waiting.hasPrefix("No writes: no site can take over yet, so the witness leads."))
+        #expect(waiting.hasPrefix("No writes: no site can take over yet."))
     }
 
     @Test func aBridgeWhosePrimarySiteTakesNoWritesIsNotHealthy() {
@@ -123,7 +123,7 @@ import Testing
 
         // A member that stands in as the leader does not make its site the primary.
         let standIn = ClusterStatus(leaderID: "db1", term: Term(1), members: members, bridge: true, primaryID: "db2")
-        #expect(standIn.summary.hasPrefix("No leader at site s2, the primary site"))
+        #expect(standIn.summary.hasPrefix("No shipping at site s2, the primary site"))
     }
 
     @Test func aSiteSaysHowFarItIsBehindAndWhoDecides() {

@@ -122,10 +122,16 @@ final class FakeAdministration: ClusterAdministration {
         var switchovers: [SwitchoverRequest] = []
         var restarts = 0
         var received: [AdminAPIOperation] = []
+        /// The other sites' agents.
+        var agents: [String: LeaderAPITarget] = [:]
     }
     let state = Mutex(State())
 
     init(failure: AdministrationError? = nil) { state.withLock { $0.failure = failure } }
+
+    func agent(named name: String) async throws(AdministrationError) -> LeaderAPITarget? {
+        state.withLock { $0.agents[name] }
+    }
 
     func perform(_ command: AdminAPIOperation) async throws(AdministrationError) -> any Encodable & Sendable {
         state.withLock { $0.received.append(command) }

@@ -95,7 +95,8 @@ import Testing
                 let command = try #require(administration.state.withLock { $0.received.popLast() }, "\(answer.text)")
                 let request: any Encodable = Self.request(in: command) ?? "none"
                 let unset = Mirror(reflecting: request).children.filter { "\($0.value)" == "nil" }.map(\.label)
-                #expect(unset == [], "\(route.path)")
+                // A switchover's origin comes from a header.
+                #expect(unset.allSatisfy { $0 == "origin" }, "\(route.path): \(unset)")
                 let read: JSONValue = try JSONValue(body: Array(JSONEncoder().encode(request)))
                 #expect(read.canonicalText == example.canonicalText, "\(route.path)")
             }

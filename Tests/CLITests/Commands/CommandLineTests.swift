@@ -41,7 +41,8 @@ import Testing
         #expect(
             throws: CLIError(
                 "/nonexistent/w.toml does not exist; "
-                    + "`wolfscale init --node-id ID --output /nonexistent/w.toml` makes one"
+                    + "`wolfscale init --node-id ID --output /nonexistent/w.toml` makes one for a cluster, and "
+                    + "`wolfscale bridge create` or `bridge join` for a bridge"
             )
         ) { try options.load() }
     }

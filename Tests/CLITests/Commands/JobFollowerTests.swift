@@ -40,7 +40,7 @@ import Testing
         let script: [SiteDataReloadStatus?] = [
             started, started, nil, nil, reload(.none, nil), reload(.running, "1", "checking"), reload(.finished, "1"),
         ]
-        let result = await follow(script) { try BridgeCommand.progress(of: started, in: $0) }
+        let result = await follow(script) { try SiteTransferReport.progress(of: started, in: $0) }
         #expect(result.outcome == reload(.finished, "1"))
         #expect(result.lines == ["copying", "waiting: no agent answers", "checking"])
     }
@@ -56,7 +56,7 @@ import Testing
         ]
         for (ending, reason) in endings {
             let result = await follow([ending], outageMax: .milliseconds(5)) {
-                try BridgeCommand.progress(of: reload(.running, "1"), in: $0)
+                try SiteTransferReport.progress(of: reload(.running, "1"), in: $0)
             }
             #expect(result.error.contains(reason), "\(result)")
         }
@@ -65,8 +65,11 @@ import Testing
     @Test func anAgentOfAnEarlierReleaseIsFollowedUntilItRestarts() async {
         let started: SiteDataReloadStatus = reload(.running, nil)
         let finished: SiteDataReloadStatus = reload(.finished, nil)
-        #expect(await follow([started, finished]) { try BridgeCommand.progress(of: started, in: $0) }.outcome != nil)
-        let restarted = await follow([reload(.none, nil), finished]) { try BridgeCommand.progress(of: started, in: $0) }
+        #expect(
+            await follow([started, finished]) { try SiteTransferReport.progress(of: started, in: $0) }.outcome != nil)
+        let restarted = await follow([reload(.none, nil), finished]) {
+            try SiteTransferReport.progress(of: started, in: $0)
+        }
         #expect(restarted.error.contains("was restarted"))
     }
 
@@ -81,7 +84,7 @@ import Testing
         }
         let started: DataVerificationStatus = status("2", table: "", at: "earlier")
         func result(_ script: [DataVerificationStatus?], outageMax: Duration) async -> DataVerificationStatus? {
-            var run: VerifyCommand.Run = VerifyCommand.Run(started: started)
+            var run: VerificationRun = VerificationRun(started: started)
             return await follow(script, outageMax: outageMax) { try run.progress(in: $0) }.outcome
         }
         let own: DataVerificationStatus = status("2", at: "now")

@@ -14,8 +14,8 @@ import Testing
         if case .refuse(let reason) = decision { reason } else { nil }
     }
 
-    private let planned = "`wolfscale switchover --to bridge-b`"
-    private let forced = "`wolfscale switchover --force` on bridge-b"
+    private let planned = "`wolfscale switchover bridge-b`"
+    private let forced = "`wolfscale failover` on bridge-b"
 
     @Test func bothSitesWork() {
         #expect(move(.running).planned == .drain)

@@ -175,7 +175,7 @@ package final class ModelBridge {
     package func switchOver(_ request: SwitchoverRequest, at site: ModelSite) async throws -> SwitchoverResult {
         if let result = try await site.backend.switchover(request) { return result }
         var forwarded = request
-        if request.site == nil { forwarded.to = request.to ?? site.id }
+        forwarded.origin = site.id
         guard let leader = sites.first(where: { $0.number == site.cluster.leader && $0.isResponsive }),
             let result = try await leader.call({ [forwarded] in try await leader.backend.switchover(forwarded) })
         else { throw AgentError("the leader does not answer") }

@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import ControlPlaneSupport
 import Galera
@@ -374,6 +375,18 @@ package final class ModelSiteNode: SiteNode {
     }
 
     package func enableEvents(_ names: Set<ExactText>) async throws(SQLError) -> [String] { try await run { _ in [] } }
+
+    /// The model has no counters, but the statements take their time, and need a site that no client writes at.
+    package func raiseCounters(of tables: [TableName], within limit: Duration) async throws(SQLError) -> RaisedCounters
+    {
+        try? await node.cluster.world.clock.sleep(for: .seconds(1))
+        return try await run { [node] _ in
+            var result = RaisedCounters()
+            result.skipped = node.cluster.nodes.filter(\.takesClientWrites).map { "\($0.name) is writable" }
+            result.raised = tables.map { RaisedCounters.Counter(name: "\($0)", from: 0, to: 1) }
+            return result
+        }
+    }
 
     package func undo(_ transactions: [ByteBuffer], isDryRun: Bool) async throws(SQLError) -> String? {
         try await runInSync { [node] _ throws(SQLError) in

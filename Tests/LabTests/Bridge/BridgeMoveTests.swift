@@ -55,7 +55,7 @@ struct BridgeMoveTests {
                 }
             }
             let refusal = try switchover(lab.agentB, ["--to", "agent-b"], expecting: 1)
-            #expect(refusal.contains("`wolfscale switchover --force` on agent-b"), "\(refusal)")
+            #expect(refusal.contains("`wolfscale failover` on agent-b"), "\(refusal)")
             _ = try switchover(lab.agentB, ["--force", "--yes"])
             try lab.waitUntil(lab.agentB, is: "primary")
             try Lab.eventually("the event runs at the new primary site") { try rows(b1, writtenAt: "b1") > 2 }

@@ -173,7 +173,7 @@ extension BridgeTests {
         try client.query("REPLACE INTO appends VALUES (3, 'b1', 'newer'), (4, 'b1', 'newer')")
         try lab.agentA.start(.again)
         try lab.waitUntil(lab.agentA, is: "diverged")
-        #expect(try Self.output(of: "orphans apply", at: lab.agentA, expecting: 1).contains("wolfscale bridge resync"))
+        #expect(try Self.output(of: "orphans apply", at: lab.agentA, expecting: 1).contains("`wolfscale repair`"))
         try Self.output(of: "bridge resync --yes", at: lab.agentA)
         lab.agentA.endAgent(SIGKILL)
         try lab.agentA.start(.again)

@@ -205,6 +205,8 @@ private struct FeatureTour {
         try column.route("POST /cluster/switchover", #"{"dry_run": true}"#)
         try column.command("switchover --site", "\(site) --dry-run")
         try column.command("switchover --force", "--dry-run", unless: "nothing has to be lost")
+        try column.command("failover", "--dry-run", unless: "nothing has to be lost")
+        try column.route("GET /bridge/failover")
         try column.command("recover", unless: "a majority of the voters answers")
         try column.route("POST /cluster/recover", unless: "a majority of the voters answers")
         try column.command("recover --trust-database", "--yes", unless: "is not in doubt")
@@ -269,6 +271,15 @@ private struct FeatureTour {
         let password = node.folder + "/password"
         try GaleraTemplate.password.write(toFile: password, atomically: true, encoding: .utf8)
         try column.command("bridge prepare", "--admin \(GaleraTemplate.user) --admin-password-file \(password)")
+        let token = try Lab.run(Lab.agent, ["cert", "token", "--config", primary.configuration]).output
+        let invitation = try #require(token.firstMatch(of: /wolfscale-[\w-]{80}/)).0 + "@" + primary.address
+        try column.command("bridge create", "--dry-run")
+        try column.command("bridge join", "\(invitation) --dry-run")
+        try column.command("bridge remove", "--dry-run")
+        try column.route("POST /bridge/leave", #"{"dry_run": true}"#)
+        try column.command("repair", "--dry-run")
+        try column.route("GET /bridge/repair")
+        try column.route("GET /cluster/verify")
         try column.command("bridge conflict", unless: "has not stopped")
         try column.route("GET /bridge/conflict", unless: "has not stopped")
         try column.command("bridge adopt", "--dry-run")

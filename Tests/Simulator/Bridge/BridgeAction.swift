@@ -7,7 +7,7 @@ enum BridgeAction: Hashable, Sendable, CustomStringConvertible {
     case command(BridgeCommand)
     case fault(BridgeFault)
 
-    static let commands: [BridgeAction] = BridgeCommand.allCases.map(command)
+    static let commands: [BridgeAction] = BridgeCommand.allCases.filter { $0 != .acceptOrphans }.map(command)
     static let faults: [BridgeAction] = BridgeFault.allCases.map(fault)
 
     var description: String {
@@ -25,6 +25,8 @@ enum BridgeCommand: CaseIterable {
     case delayHold, delayForward, delaySuspend, delayResume
     /// The model has no SQL, so a verification ends once it is admitted, and a backup once it has chosen its node.
     case verify, backup
+    /// Only a repair issues it. Anywhere else it would make the sites differ on purpose.
+    case acceptOrphans
 
     static let delayCommands: [BridgeCommand] = [.delayHold, .delayForward, .delaySuspend, .delayResume]
 }

@@ -7,6 +7,9 @@ import Platform
 import Replication
 
 /// Repairs a bridge by reading status at one agent after the other, and doing only what its next step says. (I21)
+///
+/// It starts what has stopped, and runs `repair`, `switchover` and `failover`. Other commands only take back its own orders,
+/// such as a pause, or lift a delay.
 @NodeLoop
 final class BridgeAdministrator {
     private let bridge: ModelBridge
@@ -83,7 +86,7 @@ final class BridgeAdministrator {
     }
 
     private func follow(_ cause: ClusterOverview.Cause, at agent: ModelAgent) async throws {
-        let step = cause.nextStep.hasPrefix("Do what this warning says") ? cause.reason : cause.nextStep
+        let step = cause.nextStep.hasPrefix("On \(cause.member): ") ? cause.reason : cause.nextStep
         let command = step.split(separator: "`").dropFirst().first ?? ""
         if ["systemctl start wolfscale", "systemctl status wolfscale"].contains(command) {
             try agent.start()
@@ -109,19 +112,15 @@ final class BridgeAdministrator {
             let others: [ModelSite] = bridge.sites.filter { $0 !== site }
             for other in others.dropFirst() { other.kill() }
             try await forceTakeover(from: others[0])
-        case "wolfscale bridge retry": try await retry(at: site)
-
-        case "wolfscale orphans show": await run(.discardOrphans, at: site)
-        case "wolfscale bridge resync":
-            await run(.resync, at: named(in: step, after: "`wolfscale bridge resync` on ") ?? site)
-        case "wolfscale bridge reload": await run(.reload, at: site)
-        case "wolfscale bridge adopt":
-            // The source of the native channel may be down.
-            for node in bridge.sites.flatMap(\.nodes) where step.contains("from \(node.address)") { node.start() }
-            await run(.adopt, at: site)
+        case _ where step.contains("`wolfscale bridge conflict`"):
+            throw Violation("I10: the applier of \(site.id) has stopped: \(cause.reason)")
+        case _
+        where command.hasPrefix("wolfscale repair")
+            || [.needsCopy, .awaitingAdoption].contains(cause.code)
+                && !command.hasPrefix("wolfscale switchover"):
+            try await repair(site)
         case "wolfscale delay suspend": await commands.run(.delaySuspend, at: commands.delay?.site ?? site)
-        case _ where command.hasPrefix("wolfscale switchover --to"): try await handOver(from: site)
-        case "wolfscale bridge conflict": throw Violation("I10: the applier of \(site.id) has stopped: \(cause.reason)")
+        case _ where command.hasPrefix("wolfscale switchover "): try await handOver(from: site)
         default: break
         }
     }
@@ -162,7 +161,7 @@ final class BridgeAdministrator {
         var steps: [String] = obstacles + [step]
         if obstacles.contains(where: { $0.contains("repair another") }) {
             for other in bridge.sites where other.isResponsive && other.state == .diverged {
-                await run(.discardOrphans, at: other)
+                try await repair(other)
             }
             steps += bridge.sites.filter(\.isResponsive).compactMap(\.backend.problem?.advice)
         }
@@ -170,7 +169,7 @@ final class BridgeAdministrator {
 
         let advice: String = steps.joined(separator: " ")
         guard joinReadings > Self.joinReadingsMax,
-            let other = named(in: advice, after: "`wolfscale switchover --force` on ")
+            let other = named(in: advice, after: "`wolfscale failover` on ")
         else { return }
         joinReadings = 0
         if advice.contains("restart the agent"), other.cluster.divergedAt != nil {
@@ -181,38 +180,37 @@ final class BridgeAdministrator {
         try await commands.takeOver(at: other, whileOldSiteRuns: true)
     }
 
-    /// A refusal may name a node to start, or have the statement that removes a native channel.
-    private func run(_ command: BridgeCommand, at site: ModelSite) async {
-        guard case .refused(let reason) = await commands.run(command, at: site) else { return }
-        let nodes: [ModelGaleraNode] = bridge.sites.flatMap(\.nodes)
-        if reason.lowercased().contains("start it") {
-            for node in nodes where reason.contains("\(node.address)") { node.start() }
-            if reason.contains("agent does not answer") { for agent in bridge.agents { try? agent.start() } }
+    /// Runs `wolfscale repair`: takes the first of the agent's alternatives that is not refused.
+    private func repair(_ site: ModelSite) async throws {
+        let plan: SiteRepairPlan = site.backend.repairPlan(hasPendingOrphans: false)
+        guard let target = bridge.sites.first(where: { $0.id == plan.member }) else { return }
+        // The problem may name the source of a native channel, or a node that does not answer.
+        var reasons: [String] = [plan.problem?.reason ?? ""]
+        for action in plan.actions {
+            guard let command = BridgeCommand(action),
+                case .refused(let reason) = await commands.run(command, at: target)
+            else { return }
+            reasons.append(reason)
         }
-        guard reason.contains("STOP SLAVE") else { return }
-        for node in nodes { node.removeNativeChannel() }
-        await commands.run(command, at: site)
+        let refusals: String = reasons.joined(separator: " ")
+        if target.cluster.isLeader, refusals.contains("must not be the primary site") {
+            return try await forceTakeover(from: target)
+        }
+        startWhatIsNamed(in: refusals, at: target)
     }
 
-    /// A refusal names the command to run instead.
-    private func retry(at site: ModelSite) async throws {
-        guard case .refused(let reason) = await commands.run(.retry, at: site) else { return }
-        if site.cluster.isLeader, reason.contains("must not be the primary site") {
-            return try await forceTakeover(from: site)
+    /// A refusal may name a node to start, or have the statement that removes a native channel.
+    private func startWhatIsNamed(in reason: String, at site: ModelSite) {
+        let nodes: [ModelGaleraNode] = bridge.sites.flatMap(\.nodes)
+        for node in nodes where reason.contains("\(node.address)") { node.start() }
+        if reason.contains("does not answer") { for agent in bridge.agents { try? agent.start() } }
+        if reason.contains("STOP SLAVE") { for node in nodes { node.removeNativeChannel() } }
+        guard reason.contains("All are needed") else { return }
+        for node in site.nodes where node.isDiskHung {
+            node.kill()
+            node.isDiskHung = false
         }
-        if reason.contains("All are needed") {
-            for node in site.nodes where node.isDiskHung {
-                node.kill()
-                node.isDiskHung = false
-            }
-            for node in site.nodes { node.start() }
-        }
-        guard reason.contains("wolfscale bridge resync") else { return }
-        if site.cluster.isLeader {
-            _ = try await site.backend.retryBridge(acceptingOrphans: true)
-        } else {
-            await commands.run(.resync, at: site)
-        }
+        for node in site.nodes { node.start() }
     }
 
     /// The step first asks for the stopped nodes, which may be enough.
@@ -236,7 +234,7 @@ final class BridgeAdministrator {
         let others: [ModelSite] = bridge.sites.filter { $0 !== site && $0.isResponsive }
         guard let other = others.first(where: { !$0.node.applyDelay.isInForce }) ?? others.first else { return }
         if other.node.applyDelay.isInForce { await commands.run(.delaySuspend, at: other) }
-        world.transcript.record("ADMIN", "stops \(site.id), and runs switchover --force at \(other.id)")
+        world.transcript.record("ADMIN", "stops \(site.id), and runs failover at \(other.id)")
         clients.expectsFailover = true
         site.kill()
         // The command refuses at a site whose log has diverged, until its agent is restarted.
@@ -249,5 +247,20 @@ final class BridgeAdministrator {
             world.transcript.record("ADMIN", "the command at \(other.id) fails: \(error)")
         }
         try site.start()
+    }
+}
+
+extension BridgeCommand {
+    /// Nil for a repair of tables, because the model has no SQL.
+    fileprivate init?(_ action: SiteRepairPlan.Action) {
+        switch action {
+        case .retry: self = .retry
+        case .keepOwnWrites: self = .acceptOrphans
+        case .resolveOrphans: self = .discardOrphans
+        case .adopt: self = .adopt
+        case .resync: self = .resync
+        case .reload: self = .reload
+        case .repairTables: return nil
+        }
     }
 }

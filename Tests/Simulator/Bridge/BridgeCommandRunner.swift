@@ -76,7 +76,7 @@ final class BridgeCommandRunner {
         case .backup: return site.backend.backupSource?.isFitForBackup == true && site.backend.health == .ok
         case .verify: return site.cluster.isLeader
         case .switchover, .reload, .resync, .adopt, .cancel, .retry, .drillStart, .drillEnd, .disable, .enable, .pause,
-            .resume:
+            .resume, .acceptOrphans:
             return true
         }
     }
@@ -92,6 +92,7 @@ final class BridgeCommandRunner {
         case .adopt: _ = try await site.call { try await backend.adoptSite(SiteAdoptionRequest()) }
         case .cancel: _ = try await site.call { try await backend.cancelOperation() }
         case .retry: _ = try await site.call { try await backend.retryBridge(acceptingOrphans: false) }
+        case .acceptOrphans: _ = try await site.call { try await backend.retryBridge(acceptingOrphans: true) }
         case .discardOrphans: _ = try await site.call { try await site.discardOrphans() }
         case .replaceAgent: try await replaceAgent(of: site)
         case .drillStart:
@@ -136,7 +137,7 @@ final class BridgeCommandRunner {
         try await takeOver(at: site, whileOldSiteRuns: true)
     }
 
-    /// Runs `wolfscale switchover --force`, which shows its risk first. If that is refused, no check is relaxed.
+    /// Runs `wolfscale failover`, which shows its risk first. If that is refused, no check is relaxed.
     func takeOver(at site: ModelSite, whileOldSiteRuns: Bool) async throws {
         var request = SwitchoverRequest(force: true)
         request.dryRun = true
@@ -144,7 +145,9 @@ final class BridgeCommandRunner {
         clients.expectsFailover = true
         if whileOldSiteRuns { clients.expectsTwoWriters = true }
         if bridge.sites.count > 2 || site.backend.reloadStatus.state == .running { clients.expectIncompleteTakeover() }
-        _ = try await site.call { try await self.bridge.switchOver(SwitchoverRequest(force: true), at: site) }
+        request.dryRun = nil
+        request.raiseCounters = true
+        _ = try await site.call { [request] in try await self.bridge.switchOver(request, at: site) }
     }
 
     // MARK: Replacing data and agents

@@ -184,7 +184,7 @@ public struct BridgeFaultInjector {
             let said = try Lab.run(Lab.agent, ["orphans", "apply", "--config", agent.configuration], expecting: nil)
                 .output
             Lab.tell("\(agent.id): " + said.split(separator: "\n").suffix(3).joined(separator: " "))
-            guard said.contains("wolfscale bridge resync") else { return }
+            guard said.contains("cannot rejoin as it is") else { return }
             try Self.command(agent, "bridge", "resync", "--yes")
         }
     }

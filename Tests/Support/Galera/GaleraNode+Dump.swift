@@ -9,7 +9,7 @@ extension GaleraNode {
     }
 
     /// Throws unless all servers have the same dump of their user databases.
-    static func requireEqualDumps(_ servers: [GaleraNode], options: [String] = []) throws {
+    public static func requireEqualDumps(_ servers: [GaleraNode], options: [String] = []) throws {
         let system: [String] = ["mysql", "sys", "information_schema", "performance_schema"]
         let dumps: [[Substring]] = try servers.map { server in
             let databases: [String] = try server.execute("SHOW DATABASES").rows.compactMap { $0[0] }

@@ -18,6 +18,14 @@ import Testing
         #expect(JoinToken(authority: authority) != JoinToken(authority: authority))
     }
 
+    @Test func aTokenMayNameItsIssuer() throws {
+        var token = JoinToken(authority: authority)
+        let bare = token.text
+        token.address = "[fd00::1]:7654"
+        #expect(try JoinToken(token.text) == token && token.text == bare + "@[fd00::1]:7654")
+        for cut in ["@", "@host", "@host:"] { #expect(throws: TLSCredentialError.self) { try JoinToken(bare + cut) } }
+    }
+
     @Test func everySlipOfTheHandIsNoticed() throws {
         let text = JoinToken(authority: authority).text
         for index in text.indices {

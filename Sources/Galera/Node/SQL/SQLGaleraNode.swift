@@ -1,3 +1,4 @@
+import APIModel
 import ClusterCore
 import Config
 import DataTransfer
@@ -368,6 +369,14 @@ package final class SQLGaleraNode: SiteNode {
     package func enableEvents(_ names: Set<ExactText>) async throws(SQLError) -> [String] {
         try await control.run(deadline: Self.writeDeadline) { session throws(SQLError) in
             try EventSchedulerControl.enableEvents(session) { event, _ in names.contains(event) }
+        }
+    }
+
+    package func raiseCounters(of tables: [TableName], within limit: Duration) async throws(SQLError) -> RaisedCounters
+    {
+        // The statement that is running when the time is up may still finish.
+        try await withNewSession(deadline: limit * 2) { session throws(SQLError) in
+            try CounterStatements(session: session).raise(tables, within: limit)
         }
     }
 

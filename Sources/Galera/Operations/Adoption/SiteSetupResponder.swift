@@ -48,6 +48,7 @@ struct SiteSetupResponder {
                 summary.copyObstacle = await site.privilegeObstacle(to: .send)
                 summary.sendsDifferences = true
                 summary.comparesConcurrently = true
+                if withSizes { summary.settings = try await site.settings.readCompared()?.values }
                 return .summary(summary)
             case .mark(let floor): try await mark(above: floor)
             case .retireChannels(let other):

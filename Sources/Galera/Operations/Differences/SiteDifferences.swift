@@ -36,7 +36,7 @@ final class SiteDifferences: GaleraSiteComponent {
     private static let retryDelays: ClosedRange<Duration> = .seconds(5) ... .seconds(3_600)
     /// How long rows may differ from the log without a verdict before the site is no longer healthy.
     private static let suspicionMax: Duration = .seconds(10)
-    private static let tablesNamedMax: Int = 5
+    private nonisolated static let tablesNamedMax: Int = 5
     private static let requestsMax: Int = 16
     /// A site that is further behind cannot reach the primary site's snapshot in time.
     private static let lagSecondsMax: Double = 5
@@ -230,7 +230,7 @@ final class SiteDifferences: GaleraSiteComponent {
     }
 
     /// Names the first few tables, for a message.
-    static func list(_ tables: [String]) -> String {
+    nonisolated static func list(_ tables: [String]) -> String {
         tables.prefix(tablesNamedMax).joined(separator: ", ") + (tables.count > tablesNamedMax ? " and more" : "")
     }
 

@@ -79,7 +79,6 @@ final class SiteMonitor: GaleraSiteComponent {
             (cluster.leadsForOwnSite ? cluster.succession.nextSite : nil) ?? cluster.undelayedDatabases.first
             ?? cluster.others.first(where: \.role.hasDatabase)
         let report: PeerStatusReport? = other.flatMap { cluster.recentReport(of: $0.number) }
-        let held: GTIDPosition = site.chosen?.observation?.position ?? GTIDPosition()
         return SiteProblem.HealthFacts(
             state: site.state, isSource: cluster.leadsForOwnSite,
             noNodeReason: site.choice.id == nil
@@ -105,8 +104,6 @@ final class SiteMonitor: GaleraSiteComponent {
             filters: filters, unshipped: unshipped,
             strayWrite: strayWrite, hasCorrections: site.memory.isApplierStopped == true,
             hasLostRows: channel.hasLostRows,
-            hasSharedData: continuity.record.hasLed || continuity.record.standby != nil
-                || site.galeraIdentity?.baseline.isEmpty == false || !held.restricted(to: site.otherDomains).isEmpty,
             isOrdinaryServer: site.galeraIdentity?.isOrdinaryServer == true, member: identity.nodeID)
     }
 
@@ -206,7 +203,11 @@ final class SiteMonitor: GaleraSiteComponent {
         let nodes = site.managedNodes.filter(\.isReachable).compactMap { endpoint in
             endpoint.observation.map { (name: endpoint.name, held: $0.binlogState.position.excluding($0.agentDomain)) }
         }
-        return NodeLocalWriteDetector.warnings(nodes, clusters: site.domains, otherSite: otherSites.flatMap(\.held))
+        // After a state transfer, a node's binlog lacks what its cluster wrote in the default domain before the bridge.
+        let known: GTIDPosition = cluster.membership.galeraKnown.position
+        let isOld: Bool = nodes.allSatisfy { $0.held[0].map(known.covers) ?? true }
+        let ignored: Set<UInt32> = site.domains.union(isOld ? [0] : [])
+        return NodeLocalWriteDetector.warnings(nodes, clusters: ignored, otherSite: otherSites.flatMap(\.held))
     }
 
     /// Warns of native channels between the sites, and of endpoints with another cluster's identity.

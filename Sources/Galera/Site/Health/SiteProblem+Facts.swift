@@ -57,8 +57,6 @@ extension SiteProblem {
         var hasCorrections = false
         /// Whether the applier has stopped at a transaction whose rows only a resynchronisation can bring.
         var hasLostRows: Bool = false
-        /// Whether the site has had the bridge's data, so that comparing is cheaper than copying.
-        var hasSharedData: Bool = false
         var isOrdinaryServer: Bool = false
         /// The `node.id` of this site's agent.
         var member: String = ""

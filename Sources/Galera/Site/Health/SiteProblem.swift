@@ -85,13 +85,16 @@ enum SiteProblem {
             return Problem(
                 .applierStopped, reason: "replication stopped at \(reason)",
                 advice:
-                    "run `wolfscale bridge conflict` there to see the transaction. Correct the row, the schema or the setting, then "
-                    + "run `wolfscale bridge retry --accept-orphans`. It repeats the transaction, but skips one that was applied only in part"
+                    RepairAdvice.resync.text(for: view.member)
+                    + ". To correct it by hand instead, `wolfscale bridge conflict` shows the transaction. Correct the row, the "
+                    + "schema or the setting, then run `wolfscale bridge retry --accept-orphans` there, which repeats the "
+                    + "transaction, but skips one that was applied only in part"
             )
-        case .fenced(let reason):
+        case .fenced:
             return Problem(
-                .siteFenced, reason: "this site takes no writes, because nobody is known to lead: \(reason)",
-                action: "waiting for a leader",
+                .siteFenced,
+                reason: "this site takes no writes, because its agent does not know which site is the primary",
+                action: "waiting for the other agents",
                 advice: "start the agent \(view.other), or restore the link to it")
         case .diverged(let reason) where view.hasCorrections:
             return Problem(
@@ -114,7 +117,7 @@ enum SiteProblem {
         case .needsCopy(let need):
             return Problem(
                 .needsCopy, reason: need.description,
-                advice: (view.hasSharedData ? RepairAdvice.resync : .reload).text(for: view.member))
+                advice: RepairAdvice.resync.text(for: view.member))
         case .sourcing(.connecting, _):
             return Problem(
                 .captureInterrupted, reason: "what is written at this site does not reach \(view.other) yet",
@@ -134,9 +137,7 @@ enum SiteProblem {
     }
 
     private static func newClusterAdvice(_ view: HealthFacts) -> String {
-        let step: String =
-            view.isSource ? "run `wolfscale bridge retry` there" : RepairAdvice.resume.text(for: view.member)
-        return step + "; it discards no writes"
+        RepairAdvice.resume.text(for: view.member) + "; it discards no writes"
     }
 
     private static func twoPrimaries(with rival: String) -> Problem {

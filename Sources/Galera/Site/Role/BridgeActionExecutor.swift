@@ -67,6 +67,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
         continuity.saveIfChanged()
         if cluster.isLeader, site.state == .needsCopy(.unproven) { promoteIfNoOtherSiteCan() }
         leftBehind.reconcile()
+        site.counters.reconcile()
         if site.awaitsAdoption, cluster.divergedAt != nil || cluster.lacksPurgedEntries { restartUnappliedLog() }
         monitor.lacksBinlogs = starter.isStuck
         monitor.update(lastFailure: attempts.lastReason, strayWrite: strayWrites.strayWrite)
@@ -132,6 +133,7 @@ final class BridgeActionExecutor: GaleraSiteComponent, RoleActionExecutor {
             site.memory.promotedInEra = cluster.term.era
             try await handover.takeBackVote()
             try await site.lease.acquire()
+            try await site.counters.raiseIfRequested()
             try await site.fencing.makeWritable()
         case .compare(let id, let lsn): return .compared(try await channel.comparator.compare(site[id], through: lsn))
         case .exportOrphans(let id):

@@ -94,3 +94,21 @@ public enum RowsEventExtractor {
         return found.isEmpty ? nil : (kept, found)
     }
 }
+
+extension ByteBuffer {
+    /// The tables into which these binlog events insert rows. A sequence's next range of values is logged as an insert.
+    /// An event that is cut off ends the search.
+    public var tablesWithInserts: Set<TableName> {
+        var rest: ByteBuffer = self
+        var names: [UInt64: TableName] = [:]
+        var tables: Set<TableName> = []
+        while let event = rest.readEvent() {
+            if event.header.type == .tableMap, let map = TableMapEvent(event.bytes) { names[map.id] = map.table }
+            guard event.header.type.rowOperation == .insert, let id = TableMapEvent.id(in: event.bytes) else {
+                continue
+            }
+            if let name = names[id] { tables.insert(name) }
+        }
+        return tables
+    }
+}

@@ -36,7 +36,7 @@ final class RefusalCheck {
     private static let claims: [Claim] = [
         leads,
         Claim(
-            phrases: ["leads already", "works, so nothing has to be lost", "is the primary already"],
+            phrases: ["works, so nothing has to be lost", "is the primary already"],
             isAboutOwnSite: false
         ) {
             $0.cluster.isLeader

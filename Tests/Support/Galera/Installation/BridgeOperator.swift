@@ -67,7 +67,7 @@ public final class BridgeOperator {
             refusal = try attemptStart(.a, .join(lab.agentB.address))
         }
         guard let refusal else { throw LabError("the site in production joined as a standby") }
-        guard refusal.contains("start --bootstrap") else { throw Self.deadEnd(refusal) }
+        guard refusal.contains("`wolfscale bridge create` here") else { throw Self.deadEnd(refusal) }
         record("stop agent-b, and empty its data_dir except for prepared.json")
         lab.agentB.endAgent()
         let folder: String = lab.agentB.dataDirectory

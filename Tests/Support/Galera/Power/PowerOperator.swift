@@ -155,6 +155,7 @@ public final class PowerOperator {
     /// The first command that a problem names. For `wolfscale repair`, it is the step that the advice announces, so that
     /// the lab can count the steps, and refuse a reload.
     private static func advisedCommand(in problem: String) -> String? {
+        if problem.contains("`wolfscale bridge conflict`") { return "bridge conflict" }
         let pattern = /`wolfscale (?:(orphans|bridge (?:conflict|re(?:try|sync|load))[^`]*)|repair [^`]+` to (\w+))/
         guard let match = problem.firstMatch(of: pattern) else { return nil }
         if let command = match.1 { return String(command) }
