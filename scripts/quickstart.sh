@@ -64,8 +64,8 @@ is_running() { [[ $(ps -o stat= -p "$1") = [^Z]* ]]; }
 kill_everything() {
     local file
     for file in "$dir"/processes/*; do [ ! -e "$file" ] || kill_groups "${file##*/}"; done
-    # An agent's database outlives it.
-    for file in "$dir"/?/data/run/mariadbd.pid; do [ ! -e "$file" ] || kill_groups "$(cat "$file")"; done
+    # An agent's database outlives it, and a bridge's agent outlives a setup that has failed.
+    for file in "$dir"/?/data/run/mariadbd.pid "$dir"/*/*.data.pid; do [ ! -e "$file" ] || kill_groups "$(cat "$file")"; done
 }
 
 finish() {

@@ -31,6 +31,7 @@ wsrep_cluster_name = $1
 wsrep_cluster_address = gcomm://127.0.0.1:${group_port[$1-1]},127.0.0.1:${group_port[$1-2]},127.0.0.1:${group_port[$1-3]}
 wsrep_node_name = $node
 wsrep_node_address = 127.0.0.1:${group_port[$node]}
+wsrep_node_incoming_address = 127.0.0.1:${sql_port[$node]}
 wsrep_sst_method = mariabackup
 wsrep_sst_auth = root:
 wsrep_sst_receive_address = 127.0.0.1:$(free_port)
@@ -62,41 +63,17 @@ has_stopped() { ! is_running "$1"; }
 
 # The bridge
 
-write_agent_configuration() { # site, role
-    local node
-    cat >"$dir/$1/wolfscale.toml" <<TOML
-[node]
-id = "$1"
-site = "$1"
-role = "$2"
-data_dir = "$dir/$1/agent"
-bind_address = "127.0.0.1:${peer_port[$1]}"
-advertise_address = "127.0.0.1:${wan_port[$1]}"
+at_site() { "$wolfscale" "${@:2}" --config "$dir/$1/wolfscale.toml"; } # site, arguments of wolfscale
 
-[replication]
-mode = "async"
-
-[database]
-user = "wolfscale"
-password_file = "$dir/$1/password"
-
-[relay]
-bind_address = "127.0.0.1:$(free_port)"
-
-[api]
-bind_address = "127.0.0.1:${http_port[$1]}"
-
-[proxy]
-bind_address = "127.0.0.1:${proxy_port[$1]}"
-tunnel = true
-TOML
-    for node in 1 2 3; do
-        printf '\n[[galera.endpoint]]\nhost = "127.0.0.1"\nport = %s\n' "${sql_port[$1-$node]}"
-    done >>"$dir/$1/wolfscale.toml"
+# On a host of its own, an agent needs none of these options. Here they keep it on loopback, behind the WAN.
+set_up() { # site, arguments of `wolfscale bridge`
+    at_site "$1" bridge "${@:2}" "127.0.0.1:${sql_port[$1-1]}" --address "127.0.0.1:${wan_port[$1]}" \
+        --set "node.bind_address=127.0.0.1:${peer_port[$1]}" --set "api.bind_address=127.0.0.1:${http_port[$1]}" \
+        --set "proxy.bind_address=127.0.0.1:${proxy_port[$1]}" --set "relay.bind_address=127.0.0.1:$(free_port)" \
+        --set galera.transfer_port=0 <<<root-secret 2>&1 | tee "$dir/$1/setup.log" | sed 's/^/   | /'
+    touch "$dir/processes/$(cat "$dir/$1/$1.data.pid")"
 }
 
-at_site() { "$wolfscale" "${@:2}" --config "$dir/$1/wolfscale.toml"; } # site, arguments of wolfscale
-start_agent() { background "$dir/$1/agent.log" "$wolfscale" "${@:2}" --config "$dir/$1/wolfscale.toml"; }
 site_is() { curl -fsS -m 5 "http://127.0.0.1:${http_port[$1]}/status" | jq -e --arg state "$2" '.database.state == $state'; }
 summary() { at_site "$1" status | sed '/^$/,$d'; }
 summary_is() { [[ $(summary "$1") = "$2"* ]]; } # site, first word
@@ -151,20 +128,11 @@ for pid in "${starting[@]}"; do wait "$pid"; done
 galera_sql frankfurt 1 "CREATE DATABASE shop; CREATE TABLE shop.orders (id INT PRIMARY KEY, written_by VARCHAR(20));
     CREATE USER app IDENTIFIED BY 'app-secret'; GRANT ALL ON shop.* TO app"
 
-say "an agent at each site, connected by mutual TLS"
-write_agent_configuration frankfurt voter
-write_agent_configuration paris learner
-for number in 1 2; do
-    site=${sites[number - 1]}
-    at_site "$site" bridge prepare --number $number --output "$dir/$site/wolfscale.cnf" <<<root-secret >"$dir/$site/prepare.log" 2>&1
-done
 connect_wan
-at_site frankfurt cert init >/dev/null
-start_agent frankfurt start --bootstrap
-wait_for "frankfurt is the primary site" 120 site_is frankfurt primary
-token=$(at_site frankfurt cert token 2>&1 | grep '^wolfscale-')
-start_agent paris join "127.0.0.1:${wan_port[frankfurt]}" --token "$token"
-wait_for "paris has copied the existing data and is the standby site" 240 site_is paris replica
+say "in frankfurt: wolfscale bridge create NODE"
+set_up frankfurt create
+say "in paris: wolfscale bridge join TOKEN NODE"
+set_up paris join "$(grep -o 'wolfscale-[^ ]*@[^ ]*' "$dir/frankfurt/setup.log")"
 
 say "an application writes 200 rows in frankfurt"
 write_orders 200
@@ -184,14 +152,14 @@ wait_for "paris has caught up" 120 has_all_orders paris
 show_orders
 for site in "${sites[@]}"; do wait_for "$site reports a healthy bridge" 120 summary_is "$site" Healthy; done
 
-say "wolfscale switchover --to paris"
-at_site frankfurt switchover --to paris --yes
+say "wolfscale switchover paris"
+at_site frankfurt switchover paris --yes
 wait_for "frankfurt is the standby site" 120 site_is frankfurt replica
 say "the application writes 200 more, at the same address"
 write_orders 200
 for site in "${sites[@]}"; do wait_for "every node in $site has them" 120 has_all_orders "$site"; done
 galera_sql frankfurt 1 "SELECT CONCAT('   ', COUNT(*), ' rows were written by ', written_by) FROM shop.orders GROUP BY written_by"
-at_site paris members
+show_summary paris
 
 say "wolfscale verify compares the rows of both sites"
 at_site paris verify

@@ -2,7 +2,8 @@
 - name: Create the agent's account, and set the Galera nodes up for a bridge
   ansible.builtin.command:
     cmd: >-
-      wolfscale bridge prepare --config {{ _wolfscale_staging }}/wolfscale.toml --output /etc/wolfscale/99-wolfscale.cnf
+      wolfscale bridge create --yes --json --no-start
+      --config {{ _wolfscale_staging }}/wolfscale.toml --output /etc/wolfscale/99-wolfscale.cnf
       --number {{ wolfscale_site_number }} --admin {{ wolfscale_galera_admin | quote }}
     stdin: "{{ wolfscale_galera_admin_password | default('') }}"
   register: wolfscale_preparation
@@ -10,10 +11,10 @@
   failed_when: false
   no_log: true
 
-# no_log would hide the reason.
+# no_log would hide the reason. A run that stops for restarts has a result too.
 - name: Check that it succeeded
   ansible.builtin.assert:
-    that: wolfscale_preparation.rc == 0
+    that: wolfscale_preparation.stdout != ''
     fail_msg: "{{ wolfscale_preparation.stderr }}"
     quiet: true
 
@@ -28,8 +29,8 @@
     that: wolfscale_restarts == []
     fail_msg: >-
       Copy {{ wolfscale_option_file }} to {{ _wolfscale_node_option_file }} on all Galera nodes of this site.
-      Restart these, one at a time: {{ wolfscale_restarts | join }}.
+      Restart these, one at a time: {{ wolfscale_restarts | join(', ') }}.
       Then run the playbook again, and copy the file once more.
     quiet: true
   vars:
-    wolfscale_restarts: "{{ wolfscale_preparation.stderr | regex_findall('restart these[^:]*: (.*)[.] Then') }}"
+    wolfscale_restarts: "{{ (wolfscale_preparation.stdout | from_json).restarts }}"
