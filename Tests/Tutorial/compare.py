@@ -4,8 +4,8 @@ import re
 
 TOKEN = r"\bwolfscale-[\w-]{60,}"
 GTID = r"\b(\d+-\d+)-\d+\b"
-# `verify` polls for its progress, so a run may print any number of these lines.
-PROGRESS = re.compile(r"comparing ")
+# Commands poll for their progress, so a run may print any number of these lines.
+PROGRESS = re.compile(r"  ([a-z]+ing\b|the agent is still )")
 
 # Applied in this order.
 VARYING = [
@@ -20,8 +20,6 @@ VARYING = [
     (r", lately only .* of them", ""),
     (r"\b\d+(\.\d+)? [KMG]?B\b", "SIZE"),
     (r"(?<=\S) +", " "),
-    # The log positions in a row of `members`.
-    (r"(:8080) (\d+|-) \d+ ", r"\1 N N "),
 ]
 
 

@@ -18,7 +18,7 @@ TIMEOUT_SECONDS = 180
 SETTLE_SECONDS = {"check": 45, "update": 8}
 POLL_SECONDS = 0.3
 # Commands that change nothing, so that they can be repeated.
-REPORT = re.compile(r"wolfscale (status|members|orphans list|wal inspect)|mariadb shop -e .SELECT")
+REPORT = re.compile(r"wolfscale (status|wal inspect)|mariadb shop -e .SELECT")
 
 
 class StepError(Exception):

@@ -151,53 +151,37 @@ commands() { # site's letter in capitals: the lines of its first block of comman
     awk -v title="### At site $1" '$0 == title { here = 1 } here && /^```$/ { exit } here && inside { print }
         here && /^```sh$/ { inside = 1 }' "$readme"
 }
-prepare() { # site, command: what the text says about it
-    local name=$1 command=$2 said node
+install_option_file() { # site
+    for node in 1 2 3; do cp "$dir/$1/etc/site-$1.cnf" "$dir/$1/$node/conf.d/99-wolfscale.cnf"; done
+}
+# The nodes have no binary logs, so the first run must ask for restarts.
+set_up() { # site, command: does what the command and the page say. Leaves the command's output in $said
+    local name=$1 command=$2 node
+    ! said=$(at "$name" bash -c "$command" 2>&1 <<<secret) || die "no restart was asked for: $said"
+    echo "$said"
+    install_option_file "$name"
+    for node in 1 2 3; do
+        grep -qE "Restart MariaDB.*(galera-$name$node\.|10\.77\.[12]\.$node:)" <<<"$said" || die "galera-$name$node is not to be restarted"
+        stop "$name" $node
+        node_of "$name" $node
+    done
     said=$(at "$name" bash -c "$command" 2>&1 <<<secret) || die "$said"
     echo "$said"
-    for node in 1 2 3; do cp "$dir/$name/wolfscale.cnf" "$dir/$name/$node/conf.d/99-wolfscale.cnf"; done
-    grep -q 'restart these' <<<"$said" || return 0
-    for node in 1 2 3; do if grep -q "restart.*galera-$name$node\." <<<"$said"; then stop "$name" $node; node_of "$name" $node; fi; done
-    said=$(at "$name" bash -c "$command" 2>&1 <<<secret) || die "$said"
-    echo "$said"
-    ! grep -q 'restart these' <<<"$said" || die "the nodes were restarted, and are not ready"
-    grep -qx 'read_only = ON' "$dir/$name/wolfscale.cnf" || die "the option file lets the nodes start writable"
-    for node in 1 2 3; do cp "$dir/$name/wolfscale.cnf" "$dir/$name/$node/conf.d/99-wolfscale.cnf"; done
+    grep -qx 'read_only = ON' "$dir/$name/etc/site-$name.cnf" || die "the option file lets the nodes start writable"
+    install_option_file "$name"
 }
-setup() { # site, command: there is no systemd here, so it says how the agent is started
-    local said
-    said=$(at "$1" bash -c "$2" 2>&1) || die "$said"
-    echo "$said"
-    said=$(sed -n 's/.*Start the agent yourself: sudo -u wolfscale //p' <<<"$said")
-    [ -n "$said" ] || die "the agent cannot be started"
-    # shellcheck disable=SC2086
-    at "$1" runuser -u wolfscale -- $said >"$dir/$1/agent.log" 2>&1 &
-    disown
-}
-is_site() { at "$1" wolfscale status --json | jq -e --arg state "$2" '.database.state == $state'; }
 
 token=
 for name in a b; do
-    cp "$root/topologies/galera-bridge/site-$name.toml" "$dir/$name/"
-    count=0
-    while IFS= read -r command; do
-        command=${command//TOKEN/$token}
-        count=$((count + 1))
-        say "site $name: $command"
-        case $command in
-        *' prepare '*) prepare $name "$command" ;;
-        wolfscale-setup*) setup $name "$command" ;;
-        'wolfscale cert token')
-            wait_for "site a takes writes" 60 is_site a primary
-            token=$(at $name bash -c "$command" | grep -oE '[A-Za-z0-9_.:-]{20,}' | head -n 1) ;;
-        *' --watch')
-            wait_for "site b has the data and follows" 120 is_site b replica
-            at $name bash -c "${command% --watch}" ;;
-        *) at $name bash -c "$command" ;;
-        esac
-    done < <(commands "${name^^}")
-    if [ $count = 0 ] || [ $count -gt 6 ]; then die "$readme has $count commands for site $name"; fi
+    command=$(commands "${name^^}")
+    [ "$(grep -c . <<<"$command")" = 1 ] || die "$readme does not have one command for site $name"
+    say "site $name: $command"
+    set_up $name "${command//TOKEN/$token}"
+    token=$(sed -n 's/.*wolfscale bridge join \([^ ]*\) NODE$/\1/p' <<<"$said")
 done
+is_healthy() { at b wolfscale status | grep '^Healthy'; }
+wait_for "the bridge is healthy" 30 is_healthy
+at b wolfscale status
 
 say "a write at site a arrives on every node of site b"
 sql a 2 "INSERT INTO shop.items VALUES (0, 'new')"
