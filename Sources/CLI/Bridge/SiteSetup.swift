@@ -156,6 +156,8 @@ struct SiteSetup {
                 "\(setup.site) has joined, but is not a standby site yet: \(failure.asSentence)\n"
                     + "`wolfscale repair \(setup.site)` continues from here, and can replace what differs")
         }
+        // Another agent leads while it admits the replacement of the primary site's agent.
+        if try await api.cluster().primarySite?.id == id { return "\(setup.site) is the primary site." }
         return "\(setup.site) is a standby site, and has the primary site's data."
     }
 
